@@ -56,6 +56,13 @@ SCRIPTS = {
     "a correction that was carried over and then recalled is not offered": """
         start(); back_up(); store(at='bo'); back_up(); revise(); restore(); resolve_as_false(); restore(pick=1)
     """,
+    "a correction that was carried over and then edited is not offered": """
+        start(); store(); back_up(); revise(); restore(); revise(at='bo')
+    """,
+    "the check of an acceptance erases an offer too": """
+        start(); store(); take_snapshot(); revise(at='bo'); return_to_snapshot(); accept(at='bo'); forget()
+        accept(at='bo')
+    """,
     "several workers raise no alarm until their server is rolled back": """
         start(server='workers', uploads=1); take_snapshot(); store(); vote(at='bo'); start_session(); store(at='bo')
         start_session(); check_now(at='bo'); return_to_snapshot()

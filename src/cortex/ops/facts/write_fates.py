@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx
 from cortex.errors import NotFound
 from cortex.memory.facts import lookup
 from cortex.memory.gate.project_access import ProjectAccess
@@ -21,7 +21,8 @@ WRITES_MAX = 5_000
 # `withdrawn`: someone edited, ended or refuted it. `missing`: the server has no trace of it.
 WriteFate = Literal["erased", "withdrawn", "missing"]
 
-_REVISION = "SELECT content FROM revision WHERE fact_id = ? AND recorded_at = ?"
+# A restore records a correction that it keeps as a later revision.
+_TEXTS_SINCE = "SELECT content FROM revision WHERE fact_id = ? AND recorded_at >= ?"
 
 
 class WriteMark(Struct, frozen=True, forbid_unknown_fields=True):
@@ -58,5 +59,6 @@ def _read_fate(tx: Tx, write: WriteMark, reach: ProjectAccess, now: str) -> Writ
         applies = is_waiting or versions.is_current(tx, fact.id, now)
         return None if applies and not is_resolved_false(fact) else "withdrawn"
     # If someone has tampered with the revision itself, the copy is the only true text.
-    was_edited = _digest_text(write.id, query_value(tx, _REVISION, (write.id, write.recorded_at))) == write.digest
+    texts = tx.execute(_TEXTS_SINCE, (write.id, write.recorded_at))
+    was_edited = write.digest in {_digest_text(write.id, text) for (text,) in texts}
     return "withdrawn" if was_edited or restores.was_recalled(tx, write.id, write.recorded_at) else "missing"

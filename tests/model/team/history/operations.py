@@ -52,6 +52,12 @@ def _change_past(world: HistoryWorld, *, is_declared: bool) -> Iterator[None]:
         invariants.expect_restore_undone(world)
 
 
+def _require_same_ids(world: HistoryWorld, saved: Saved) -> None:
+    """Skip a return to a fact that was since shared again. Its two ids are independent facts, as the guide says."""
+    markers = world.shared_offers & (saved.history.current | saved.history.recalled)
+    require(all(saved.fact_ids[marker] == world.fact_ids[marker] for marker in markers))
+
+
 def _store(world: HistoryWorld, project: str) -> tuple[str, str]:
     marker = world.expected.create_marker()
     return marker, world.host.call("POST", "/v1/facts", {"content": write_sentence(marker), "project": project})["id"]
@@ -129,6 +135,7 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
 @history_action(lambda world: world.backups[:3], when=_is_unreliable, weight=3)
 def restore(world: HistoryWorld, backup: Saved) -> None:
     """Restore a backup over the readable database."""
+    _require_same_ids(world, backup)
     may_lack_keys = backup.path.suffix == ".db" and not backup.entries <= world.read_entries()
     with _change_past(world, is_declared=True):
         with _stop_server(world) as folder:
@@ -142,6 +149,7 @@ def restore(world: HistoryWorld, backup: Saved) -> None:
 @history_action(lambda world: world.backups[:3], when=_is_unreliable, weight=2, has_key=(True, True, False))
 def lose_disk(world: HistoryWorld, backup: Saved, *, has_key: bool) -> None:
     """Restore into an empty folder. An encrypted backup has the keys, and an unencrypted one gets copies of them."""
+    _require_same_ids(world, backup)
     with _change_past(world, is_declared=True):
         with _stop_server(world) as folder:
             key = Path(f"{world.host.db}.key")
@@ -166,6 +174,7 @@ def take_snapshot(world: HistoryWorld) -> None:
 @history_action(lambda world: world.snapshots[:3], when=_is_unreliable, weight=3, rewrite=(None, "as long", "longer"))
 def return_to_snapshot(world: HistoryWorld, snapshot: Saved, rewrite: str | None) -> None:
     """Return the whole folder to a snapshot, and perhaps store other facts until the log is no longer shorter."""
+    _require_same_ids(world, snapshot)
     count = "SELECT count(*) FROM transactions"
     ((size,),) = query_file(world.host.db, count)
     with _change_past(world, is_declared=False):

@@ -78,6 +78,7 @@ class Saved:
     history: History
     entries: frozenset[bytes]
     signing_key: str
+    fact_ids: dict[str, str]
 
 
 @dataclass(eq=False)
@@ -189,7 +190,7 @@ class HistoryWorld(TeamWorld):
         return ids
 
     def save(self, path: Path) -> Saved:
-        return Saved(path, self.history, self.read_entries(), self.read_signing_key())
+        return Saved(path, self.history, self.read_entries(), self.read_signing_key(), dict(self.fact_ids))
 
     def _start_in_process(self, words: list[str], **_: Any) -> Any:
         """Hold back what a hook launches, so that its requests can be told from those of the hook itself."""
