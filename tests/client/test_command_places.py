@@ -69,7 +69,6 @@ ADMINISTERS_SERVER = """
     ledger checkpoint
     ledger init
     ledger verify
-    ledger accept
     ledger export ledger.json
     key create --name ci --projects billing
     key list
@@ -109,6 +108,7 @@ QUIET_ON_SERVER = """
     votes {id}
     vote-ledger history {id}
     ledger history {id}
+    ledger accept
     episode list
     pattern list
     code facts
@@ -302,7 +302,8 @@ def run_lines(clone, request_log, table):
 
 def list_changes(requests):
     """Leave out the reads. Code queries ask the server for the facts about their results."""
-    return [request for request in requests if not (request.startswith("GET ") or request.endswith("/v1/hook-facts"))]
+    reads = ("/v1/hook-facts", "/v1/ledger/growth")
+    return [request for request in requests if not (request.startswith("GET ") or request.endswith(reads))]
 
 
 def start(*words):

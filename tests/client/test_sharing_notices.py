@@ -151,7 +151,10 @@ def test_status_of_a_connected_project(laptop):  # noqa: F811
         "problem": None,
         "is_refused": False,
         "hidden_facts": 1,
-        "connections": [{"url": laptop.acme.url, "projects": ["acme/*"]}, {"url": laptop.bank.url, "projects": [PAY]}],
+        "connections": [
+            {"url": laptop.acme.url, "projects": ["acme/*"], "is_admin": True},
+            {"url": laptop.bank.url, "projects": [PAY]},
+        ],
         "suggested_server": None,
     }
     assert laptop.read_sent(laptop.bank) == ""

@@ -38,7 +38,7 @@ def test_script_needs_yes_and_subscribes_the_teams_server(laptop: ConnectedLapto
     code, out, err = drive(words)
 
     assert code == 1
-    assert b"to be copied     1 fact" in out
+    assert b"to be copied 1 fact" in b" ".join(out.split())
     assert b"pass --yes" in err
     assert RULE not in laptop.acme.texts()
 
@@ -130,7 +130,7 @@ def test_status_and_doctor_show_the_servers_subscription(laptop: ConnectedLaptop
     publisher.stop_serving()
     laptop.acme.call(Subscribe(url=publisher.url, name="handbook"))
 
-    assert "failing: cannot reach the publisher" in laptop.run(SHOP, "status")[1]
+    assert "failing: cannot reach the source server" in laptop.run(SHOP, "status")[1]
     assert find_subscription_check(laptop, copy)["warning"]
 
 

@@ -56,7 +56,7 @@ def keep_offer(folder: Path, fact_id: str, private_id: str) -> None:
 
 def map_offers(folder: Path) -> dict[str, str]:
     """Map the server's id of each offered fact to its private id."""
-    return {path.name: path.read_text() for path in (folder / _OFFERS).glob("[!.]*")}
+    return {path.name: path.read_bytes().decode() for path in (folder / _OFFERS).glob("[!.]*")}
 
 
 def remove_offer(folder: Path, fact_id: str) -> None:
