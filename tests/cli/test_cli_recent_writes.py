@@ -271,3 +271,14 @@ def test_erasure_reaches_an_offer_until_it_is_shared(company, is_shared):
 
     assert list_texts(company) == ([ZEBRA] if is_shared else [])
     assert has_text(ben, "zebrafinch") == is_shared
+
+
+def test_disconnecting_one_project_in_an_outage_keeps_its_copies(company, monkeypatch):
+    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    ben = company.join("ben")
+    ben.run("connect", company.server.url, "--projects", "acme/stock", "--yes")
+    ben.store(ZEBRA, "--project", "acme/stock")
+    company.server.stop_serving()
+
+    assert "it could not be checked" in ben.run("disconnect", "--projects", "acme/stock")
+    assert has_text(ben, "zebrafinch")

@@ -25,6 +25,7 @@ from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.client.history.notices import announce_history
 from cortex.client.history.record import ServerHistory, format_key
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
+from cortex.ops.client.recent_writes import COPY_DAYS
 from cortex.ops.facts.read import ListFacts
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
@@ -46,7 +47,7 @@ _DATA_NOTICE = (
     "hooks send each prompt in a connected project to the server as a search query",
     "the server does not store prompts, and does not get their <private> text",
     "it records for 30 days which facts it sent to your agents, unless its operator turned that off",
-    "this machine keeps a copy of what you write there for 30 days, in case the server is restored from a backup",
+    f"this machine keeps a copy of your writes for {COPY_DAYS} days, in case the server is restored from a backup",
     "other projects, `user` facts and episodes stay on this machine",
 )
 _REVIEW_NOTICE = "is reviewed: your facts are proposals, which only your agents get until they are admitted"

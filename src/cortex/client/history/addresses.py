@@ -1,4 +1,4 @@
-"""What becomes of a server's folder when a clone disconnects, and when it finds that server at another URL."""
+"""Removes a server's folder when a clone disconnects, and moves it when the server has a new URL."""
 
 import shutil
 from collections.abc import Awaitable, Callable
@@ -27,7 +27,7 @@ async def leave_server(
     is_last = all(connection.url != leaving.url for connection in remaining)
     copies = [write.fact for write in recent_writes.list_writes(folder) if is_last or leaving.binds(write.fact.project)]
     history = await check() if copies else record.read_history(folder)
-    if history.awaits_acceptance or (copies and history.problem and is_last):
+    if history.awaits_acceptance or (copies and history.problem):
         reason = "its history has changed" if history.awaits_acceptance else "it could not be checked"
         kept = f"the record of {leaving.url} and {format_count(len(copies), 'copy', 'copies')} of your recent writes"
         return [f"kept {kept}, because {reason}; if you will not connect to that server again, delete {folder}"]

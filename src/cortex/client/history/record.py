@@ -1,4 +1,4 @@
-"""What a clone remembers of its server's history. Hooks read it, so this module imports little."""
+"""A clone's record of its server's history. Hooks read it, so this module imports little."""
 
 import binascii
 from contextlib import suppress

@@ -56,7 +56,11 @@ def keep_offer(folder: Path, fact_id: str, private_id: str) -> None:
 
 def map_offers(folder: Path) -> dict[str, str]:
     """Map the server's id of each offered fact to its private id."""
-    return {path.name: path.read_bytes().decode() for path in (folder / _OFFERS).glob("[!.]*")}
+    offers = {}
+    for path in (folder / _OFFERS).glob("[!.]*"):
+        with suppress(FileNotFoundError):  # another process has just erased this offer
+            offers[path.name] = path.read_bytes().decode()
+    return offers
 
 
 def remove_offer(folder: Path, fact_id: str) -> None:

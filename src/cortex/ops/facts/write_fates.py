@@ -1,4 +1,4 @@
-"""What has become of the writes of which a clone keeps copies (`ops/client/recent_writes.py`)."""
+"""The present state of a clone's recent writes (`ops/client/recent_writes.py`)."""
 
 import hashlib
 from collections.abc import Iterable

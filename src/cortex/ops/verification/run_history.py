@@ -114,7 +114,7 @@ def has_found_tampering(tx: Tx, home: Path, database: Path) -> bool:
     is_restored = restores.find_restore(tx) is not None
     if any(_has_failed(tx, log, _NOT_TAMPERING | (_AFTER_RESTORE[log] if is_restored else set())) for log in PASSES):
         return True
-    # Whoever edited the database may have deleted the failed run too.
+    # An attacker who edited the database may have deleted the failed run too.
     alarmed_at = load_alarm_times(home, database, "transactions").some_at
     if not alarmed_at or _has_failed(tx, "transactions", _NOT_TAMPERING):
         return False
