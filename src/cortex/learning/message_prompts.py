@@ -17,7 +17,7 @@ from cortex.learning import instructions, prompts, quotes
 from cortex.learning.known_facts import shorten_text
 from cortex.learning.learn_step import check_text
 from cortex.learning.model import UserTurn
-from cortex.learning.nearness import score_words
+from cortex.learning.nearest_facts import rank_facts
 from cortex.learning.replies import ProposedUserFact, convert_item, look_up_label, parse_reply, report_rejection
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.messages.rules import compute_local_date
@@ -35,6 +35,9 @@ from cortex.ops.users.requests import ApplyLearningReply, BuildLearningPrompt, L
 
 # The model sees the end of the assistant's message, where its question usually is.
 _QUESTION_CHARS = 240
+# Each message needs room for the few facts that are nearest to it, so a large memory gets fewer messages in a request.
+_KNOWN_TOKENS_PER_MESSAGE = 200
+_REQUEST_TOKENS_MAX = prompts.DIGEST_TOKENS_MAX + prompts.KNOWN_TOKENS_MAX
 
 
 @dataclass
@@ -73,7 +76,7 @@ async def build_prompt(call: Run, asked: BuildLearningPrompt) -> LearningPrompt:
     if asked.context != "all":
         messages = [structs.replace(entry, question=None) for entry in messages]
     known = [] if asked.context == "none" else [fact for fact in unread.known if fact.id not in without]
-    request = await asyncio.to_thread(_build_request, structs.replace(unread, messages=messages, known=known))
+    request = await _build_request(call, messages, known)
     known = list(request.known.values())
     ticket = _Ticket([turn.id for turn in request.turns.values()], [fact.id for fact in known], request.shown)
     return LearningPrompt(
@@ -113,7 +116,7 @@ def _restore_labels(ticket: _Ticket, unread: UnreadMessages) -> _ChatRequest:
     known = _select_unchanged(ticket, ticket.known, unread.known)
     request.known = prompts.label_facts(known)
     messages = _select_unchanged(ticket, ticket.messages, [entry.message for entry in unread.messages])
-    _add_messages(request, [UnreadMessage(message=message, question=None) for message in messages])
+    _add_messages(request, [UnreadMessage(message=message, question=None) for message in messages], known_tokens=0)
     return request
 
 
@@ -124,23 +127,40 @@ def _select_unchanged(ticket: _Ticket, ids: list[str], facts: list[Fact]) -> lis
     return [unchanged[fact_id] for fact_id in ids]
 
 
-def _build_request(unread: UnreadMessages) -> _ChatRequest:
+async def _build_request(call: Run, messages: list[UnreadMessage], known: list[Fact]) -> _ChatRequest:
     request = _ChatRequest()
-    digest = _add_messages(request, unread.messages)
-    known = [fact for fact in unread.known if not credentials.find_recognisable(fact.content)]
-    scores = score_words([turn.prompt for turn in request.turns.values()], list(map(shorten_text, known))).max(axis=0)
-    nearest = (known[column] for column in (-scores).argsort(kind="stable"))
-    request.known = prompts.label_facts(prompts.take_facts(nearest, prompts.KNOWN_TOKENS_MAX))
+    known_tokens = await asyncio.to_thread(sum, map(_count_line_tokens, known))
+    digest = await asyncio.to_thread(_add_messages, request, messages, known_tokens=known_tokens)
+    budget = _choose_known_budget(len(request.turns), known_tokens)
+    if budget < known_tokens:
+        texts = [turn.prompt for turn in request.turns.values()]
+        known = await rank_facts(call, texts, known, wanted=len(known) * budget // known_tokens)
+    sendable = (fact for fact in known if not credentials.find_recognisable(fact.content))
+    request.known = await asyncio.to_thread(
+        prompts.label_facts, prompts.take_facts(sendable, budget, _count_line_tokens)
+    )
     request.shown |= {fact.id: fact.revision for fact in request.known.values()}
-    lines = [f"{label} {compute_local_date(fact)} {shorten_text(fact)}" for label, fact in request.known.items()]
+    lines = [_write_line(label, fact) for label, fact in request.known.items()]
     request.text = "\n".join([instructions.LEARN_USER, "", instructions.KNOWN_HEADING, *(lines or ["None."]), digest])
     return request
 
 
-def _add_messages(request: _ChatRequest, messages: list[UnreadMessage]) -> str:
-    """Label the oldest messages that fit in a request, and return their text."""
+def _write_line(label: str, fact: Fact) -> str:
+    return f"{label} {compute_local_date(fact)} {shorten_text(fact)}"
+
+
+def _count_line_tokens(fact: Fact) -> int:
+    return token_count.count(_write_line("K999", fact) + "\n")
+
+
+def _choose_known_budget(message_count: int, known_tokens: int) -> int:
+    return min(known_tokens, max(prompts.KNOWN_TOKENS_MAX, _KNOWN_TOKENS_PER_MESSAGE * message_count))
+
+
+def _add_messages(request: _ChatRequest, messages: list[UnreadMessage], *, known_tokens: int) -> str:
+    """Label the oldest messages that fit in a request with their share of the known facts, and return their text."""
     digest = ""
-    room = prompts.DIGEST_TOKENS_MAX
+    tokens = 0
     last_place = None
     for number, one in enumerate(messages, 1):
         message = one.message
@@ -152,8 +172,9 @@ def _add_messages(request: _ChatRequest, messages: list[UnreadMessage]) -> str:
         if one.question is not None:
             lines += f"A {_prepare_text(one.question)[-_QUESTION_CHARS:]}\n"
         lines += f"U{number} {text}\n"
-        room -= token_count.count(lines)
-        if room < 0 and digest:
+        tokens += token_count.count(lines)
+        room = min(prompts.DIGEST_TOKENS_MAX, _REQUEST_TOKENS_MAX - _choose_known_budget(number, known_tokens))
+        if tokens > room and digest:
             break
         if text != whole:
             request.problems.append(f"message {message.id} is too long, so the model read only its beginning")

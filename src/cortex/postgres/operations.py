@@ -17,7 +17,6 @@ from cortex.postgres.loading import ALL_PARTS, Part
 # The requests that run on a working copy. Only the frequent ones go without the history, which no erasure shortens.
 PARTS_BY_REQUEST: dict[type, tuple[Part, ...]] = {
     requests.AddUserMessages: ("likeness", "forgotten"),
-    requests.BuildLearningPrompt: (),
     requests.ApplyLearningReply: ALL_PARTS,
     requests.ExportUser: ALL_PARTS,
     requests.EraseUser: ALL_PARTS,

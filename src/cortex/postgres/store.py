@@ -46,7 +46,7 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
 from cortex.ops.users.listing import ListUsers
-from cortex.ops.users.requests import NarrowedRequest
+from cortex.ops.users.requests import BuildLearningPrompt, NarrowedRequest
 from cortex.postgres import all_users, api_keys, chains, operations, overview, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
@@ -162,6 +162,10 @@ class PostgresStore:
         match request:
             case NarrowedRequest():
                 return await self._run(caller, request.to_general(), idempotency_key)
+            case BuildLearningPrompt():  # Its searches must wait for the index, and embed without the user's lock.
+                from cortex.learning.message_prompts import build_prompt  # slow to import
+
+                return await build_prompt(partial(self._run, caller), request)
             case ListUsers():
                 return all_users.list_users(self.connections, caller.grant.reach, request)
             case ExpireMessages():
