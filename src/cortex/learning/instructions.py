@@ -67,7 +67,8 @@ Write down what the user said about themselves that will still help weeks from n
 - plans, goals and notable events, with their dates
 
 Leave out small talk, passing moods, the request at hand, general knowledge, hypotheticals, role play, pasted text \
-and passwords. A lines only explain the user's replies: take no fact from them. Claim no more than the user said. If \
+and passwords. Also leave out the rules of a game, an exercise or one task, even if they say "always" or "from now \
+on". A lines only explain the user's replies: take no fact from them. Claim no more than the user said. If \
 something changed, write only the final state.
 
 Write a fact for every U line that states it, even if it is known. Use the same text for lines that say the same.
@@ -77,7 +78,8 @@ Reply with only this JSON object. The list may be empty.
 text: one point from one U line, as a self-contained sentence of under 30 words in the user's language and the third \
 person. Add no detail from other U lines or K facts. Keep names and numbers. Turn "yesterday" or "next month" into a \
 date, no more exact than the user was.
-type: preference if it should shape most answers, such as language, tone or diet; otherwise knowledge
+type: preference for a lasting request about how to answer, or if it should shape most answers, such as a diet; \
+otherwise knowledge
 turn, quote: the U line that says it, and one short, unbroken passage copied exactly from it
 replaces: the K fact that can no longer be true with it, such as a former home or a changed or finished plan
 repeats: the K fact that already says all of this text"""

@@ -290,6 +290,9 @@ class SlotValue(Result, frozen=True, kw_only=True):
 ErasedIds = Annotated[list[str], Meta(description="Ids of all erased facts, including other versions.")]
 KeptIds = Annotated[list[str], Meta(description="Ids of inferred versions that have none of the forgotten lines.")]
 CopyIds = Annotated[list[str], Meta(description="Ids of independent facts that still contain some of the text.")]
+HiddenMessages = Annotated[
+    list[str], Meta(description="Ids of a user's messages that still have the text. Recall and search omit them.")
+]
 ServersLeft = Annotated[list[str], Meta(description="Servers that may still have the text.")]
 Unscrubbed = Annotated[int, Meta(description="Erased facts whose traces await a sweep.")]
 SourceFiles = Annotated[list[str], Meta(description="Imported files that the text came from. They are unchanged.")]
@@ -319,6 +322,7 @@ class ForgetReceipt(Result, frozen=True, kw_only=True):
     files: SourceFiles = []
     servers_left: ServersLeft = []
     unscrubbed: Unscrubbed = 0
+    messages: HiddenMessages = []
 
     @property
     def exit_code(self) -> int:

@@ -569,3 +569,21 @@ def test_forgetting_considers_the_repeats_that_only_the_hub_has(
 
     assert len(views[0].list_facts(tags=["learned"])) == expected
     assert len(views[0].list_facts(tags=["learned"], every=True)) == expected
+
+
+@pytest.mark.parametrize("removal", ["forget", "retract"])
+def test_a_deleted_facts_message_is_hidden_on_both_machines(
+    hub: Site, laptop: Site, open_view: OpenView, removal: str
+) -> None:
+    reply = json.dumps({"facts": [{"text": HOME_FACTS[1], "turn": "U1", "quote": "Vienna"}]})
+    views = [open_view(hub), open_view(laptop)]
+    views[0].add([("user", "I live in Vienna"), ("assistant", "Vienna is lovely")])
+    (fact,) = views[0].learn(lambda _: reply).learned
+    laptop.sync()
+
+    getattr(views[1], removal)(fact.id)
+    laptop.sync()
+
+    for view in views:
+        assert view.search("Vienna") == []
+        assert [message.hidden for message in view.list_messages().messages] == [True, True]

@@ -257,7 +257,8 @@ def test_the_table_has_every_purpose_and_state():
     assert get_args(Purpose) == PURPOSES
     assert TABLE.keys() == NAMES.keys()
     # The planted proposal is another's. See `test_derived_text.py` for patterns, and `test_subscribed_copies.py`.
-    assert set(get_args(Withheld)) - TABLE.keys() == {"another's proposal", "source withheld", "unbriefed copy"}
+    tested_elsewhere = {"another's proposal", "source withheld", "unbriefed copy", "hidden message"}
+    assert set(get_args(Withheld)) - TABLE.keys() == tested_elsewhere
 
 
 @pytest.mark.parametrize("name", EXCEPTIONS)

@@ -15,6 +15,8 @@ TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
 MESSAGE_TYPE = "message"
 # The `meta` key with the caller's own id for a message.
 MESSAGE_ID = "cortex.message_id"
+# The `meta` flag of a message that recall, search and learning omit, because a fact that came from it was deleted.
+HIDDEN = "cortex.hidden"
 
 # An SQL condition on a revision aliased `r` and its project `p`. It also covers the facts of an application's users.
 IS_APPLICATION_DATA = f"(r.type IN {TYPES} OR p.name GLOB '{USER_PROJECT_GLOB}')"

@@ -7,6 +7,7 @@ from msgspec import Struct, structs
 
 from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.memory.facts import pins
 from cortex.memory.gate import audience, patterns, states
@@ -69,6 +70,8 @@ class Reader(Struct, frozen=True, kw_only=True):
         for is_found, probed in zip(row, _PROBES.values(), strict=True):
             if not is_found:
                 absent.update(probed)
+        if names is not None and not any(map(is_user_project, names)):
+            absent.add("hidden message")
         has_patterns = "source withheld" in self.withheld - absent
         if (self.is_personal or has_patterns) and not audience.may_have_others_facts(tx):
             absent.update(["proposed", *(BY_PERSON if self.person == audience.OWNER else ())])

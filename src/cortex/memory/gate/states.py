@@ -3,6 +3,7 @@
 from functools import lru_cache
 from typing import Literal, NamedTuple, TypeAlias, assert_never
 
+from cortex.memory.facts.application_data import HIDDEN
 from cortex.memory.gate import audience
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
@@ -27,6 +28,7 @@ Withheld: TypeAlias = Literal[
     "another's preference",
     "unvouched",
     "turn",  # a turn of a kept conversation
+    "hidden message",  # a user's message from which a deleted fact came, or the reply to one
 ]
 
 # The states that follow from votes. They do not apply to a query of the past.
@@ -40,15 +42,21 @@ BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's pre
 # A briefing sets unvouched facts apart. Its parts that cannot do so withhold them too. A session is corrected when one
 # of its facts gets a label of `told`, and the labels of `derived` go with a fact's text wherever it is quoted.
 WITHHELD: dict[Purpose, frozenset[Withheld]] = {
-    "told": ALWAYS | BY_VOTES | BY_PERSON,
-    "asked": ALWAYS | {"false", "source withheld"},
-    "derived": ALWAYS | BY_VOTES | {"proposed", "another's preference", "unvouched"},
+    "told": ALWAYS | BY_VOTES | BY_PERSON | {"hidden message"},
+    "asked": ALWAYS | {"false", "source withheld", "hidden message"},
+    "derived": ALWAYS | BY_VOTES | {"proposed", "another's preference", "unvouched", "hidden message"},
     "published": ALWAYS | {"false", "proposed", "another's preference"},
     "maintenance": ALWAYS,
 }
 # The states that keep an episode out of patterns, which are the same for every person. An unvouched agent's text could
 # otherwise reach briefings inside a pattern with a trusted author.
-OF_SOURCES = WITHHELD["derived"] - BY_PERSON - {"source withheld", "unbriefed copy"}
+OF_SOURCES = WITHHELD["derived"] - BY_PERSON - {"source withheld", "unbriefed copy", "hidden message"}
+
+# The latest revision decides, so that a query of the past omits the message too.
+_LATEST_META = "(SELECT meta FROM revision WHERE fact_id = r.fact_id ORDER BY number DESC LIMIT 1)"
+IS_NOT_HIDDEN = (
+    f"""(r.thread IS NULL OR instr(iif(r.retired_at IS NULL, r.meta, {_LATEST_META}), '"{HIDDEN}":true') IS NOT TRUE)"""
+)
 
 
 class DatabaseTraits(NamedTuple):
@@ -89,6 +97,8 @@ def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool)
             condition = f"NOT {build_apart_sql(may_be_reviewed=traits.may_be_reviewed)}"
         case "turn":
             condition = IS_NO_TURN
+        case "hidden message":
+            condition = IS_NOT_HIDDEN
         case _:
             assert_never(state)
     return condition

@@ -10,6 +10,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.gate.states import IS_NOT_HIDDEN
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages.rules import EDITED_AT, KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
@@ -74,16 +75,38 @@ def list_unread_ids(tx: Tx, project: str, now: str) -> list[str]:
     visible, bindings = TimeView(now).to_sql()
     rows: Any = tx.execute(
         f"SELECT r.fact_id FROM revision AS r WHERE {_IN_PROJECT} AND r.thread IS NOT NULL AND {visible}"
-        f" AND r.meta ->> '$.role' = 'user' AND {_READING} NOT IN ({_READ_IDS})"
+        f" AND r.meta ->> '$.role' = 'user' AND {_READING} NOT IN ({_READ_IDS}) AND {IS_NOT_HIDDEN}"
         " ORDER BY r.valid_from, r.thread, r.seq",
         {**bindings, "project": project},
     )
     return [fact_id for (fact_id,) in rows]
 
 
+def map_preferences(tx: Tx, project: str, message_ids: Collection[str]) -> dict[str, list[str]]:
+    """Map each of these messages that a model has read to the current preferences that it found there."""
+    values = {"project": project, "ids": msgspec.json.encode(list(message_ids)).decode()}
+    originals: Any = tx.execute(
+        f"SELECT r.fact_id, ({_ORIGINAL_ID} r.fact_id) FROM json_each(:ids) AS i CROSS JOIN revision AS r"
+        f" ON r.fact_id = i.value WHERE r.retired_at IS NULL AND {_READING} IN ({_READ_IDS})",
+        values,
+    ).fetchall()
+    if not originals:
+        return {}
+    query = (
+        f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {_IN_PROJECT} AND r.type = 'preference' AND r.retired_at IS NULL"
+    )
+    preferences = list(map(lookup.decode_fact, tx.execute(query, values)))
+    current = {name_statement(fact) for fact in preferences if is_open(fact)}
+    texts = defaultdict(list)
+    for fact in preferences:
+        if name_statement(fact) in current:
+            texts[str((fact.meta or {}).get(LEARNED_FROM))].append(fact.content)
+    return {message_id: texts[original_id] for message_id, original_id in originals}
+
+
 def find_question(tx: Tx, message: Fact, now: str) -> Fact | None:
     """Return the assistant's message to which a message replies."""
-    condition = "r.thread = :thread AND r.seq = :seq - 1 AND r.meta ->> '$.role' = 'assistant'"
+    condition = f"r.thread = :thread AND r.seq = :seq - 1 AND r.meta ->> '$.role' = 'assistant' AND {IS_NOT_HIDDEN}"
     return next(
         iter(_select_current(tx, message.project, now, condition, thread=message.thread, seq=message.seq)), None
     )

@@ -1,7 +1,8 @@
 """A user's standing requests, such as "Always give prices in euros". They apply to queries that do not match them.
 
 A request is recognized by its grammar, and only in English: an imperative with an adverbial such as "always", or one
-that ends a habit, such as "Stop using emojis".
+that ends a habit, such as "Stop using emojis". The rules of a game or of one task have the same grammar. Once a model
+has read a message, its request therefore stands only while a preference that was learned from it is current.
 """
 
 import re
@@ -13,6 +14,7 @@ from cortex.memory.facts.application_data import MESSAGE_TYPE
 from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.learned.messages import map_preferences
 from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
 from cortex.memory.updates.wording import Wording
@@ -61,14 +63,26 @@ def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
     """Return the requests that no later one replaces, latest first, each after the messages that may change it."""
     requests = []
     replaced: set[frozenset[str]] = set()
-    for message in _list_messages(source, view, _CUES, _MESSAGE_BYTES_MAX):
-        subjects = dict(read_requests(split_speaker(message)[1]))
+    for message, subjects in _read_lasting(source, view):
         if sentences := [sentence for sentence, own in subjects.items() if replaced.isdisjoint(own)]:
             requests.append(StandingRequest(message, sentences))
         replaced.update(*subjects.values())
     if not requests:
         return []
     return list(_add_changes(requests, _list_messages(source, view, _CHANGES, _CHANGE_BYTES_MAX)))
+
+
+def _read_lasting(source: FactSource, view: TimeView) -> Iterator[tuple[Fact, dict[str, set[frozenset[str]]]]]:
+    """Yield each message with its requests and their subjects, without those that a model found not to last."""
+    messages = _list_messages(source, view, _CUES, _MESSAGE_BYTES_MAX)
+    requests = {message.id: own for message in messages if (own := dict(read_requests(split_speaker(message)[1])))}
+    learned = map_preferences(source.tx, messages[0].project, requests) if requests else {}
+    for message in messages:
+        own = requests.get(message.id, {})
+        if message.id in learned:
+            terms = Wording(" ".join(learned[message.id])).terms
+            own = {sentence: subjects for sentence, subjects in own.items() if terms & Wording(sentence).terms}
+        yield message, own
 
 
 def read_requests(text: str) -> Iterator[tuple[str, set[frozenset[str]]]]:

@@ -13,6 +13,7 @@ from cortex.base.plurals import format_count
 from cortex.errors import CortexError
 from cortex.memory.erasure.erasure_plan import ErasurePlan
 from cortex.memory.facts import team
+from cortex.memory.learned.source_messages import describe_hidden
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.commands import Erased
@@ -104,6 +105,7 @@ class ErasureOutcome(Struct):
 
     # What remains. `copies` may include facts that a later step erased.
     copies: list[str] = []
+    hidden_messages: list[str] = []
     revived: list[str] = []
     files_left: list[Path] = []
     replica_folders: list[str] = []
@@ -200,6 +202,7 @@ def _fill(result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
         erased=_merge(outcome.erased),
         kept=_merge(*(source.kept for source in sources)),
         copies=_drop_erased(outcome, _merge(*(receipt.copies for receipt in servers), outcome.copies)),
+        messages=_merge(outcome.hidden_messages, *(receipt.messages for receipt in servers)),
         files=_merge(*(source.files for source in sources)),
     )
 
@@ -229,6 +232,7 @@ def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.has_team_file:
         yield f"The text was shared in {team.TEAM_FOLDER}, so delete its file too; {team.HISTORY_NOTE}."
     yield from _describe_plans(outcome, "Also erased:")
+    yield from describe_hidden(_merge(outcome.hidden_messages))
     yield from outcome.unselected
     if revived := _drop_erased(outcome, outcome.revived):
         yield f"An earlier value of the same key is current again: {_format_ids(revived)}."

@@ -6,7 +6,7 @@ from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
-from cortex.memory.model import CopyIds, ErasedIds, Fact, KeptIds, ServersLeft, SourceFiles, Unscrubbed
+from cortex.memory.model import CopyIds, ErasedIds, Fact, HiddenMessages, KeptIds, ServersLeft, SourceFiles, Unscrubbed
 from cortex.ops import fields
 from cortex.ops.facts.selection import Digest, FactSelector, Yes
 from cortex.ops.facts.write import ForgetFact
@@ -34,6 +34,7 @@ class ForgottenFacts(Result, frozen=True, kw_only=True):
     files: SourceFiles = []
     servers_left: ServersLeft = []
     unscrubbed: Unscrubbed = 0
+    messages: HiddenMessages = []
 
     @property
     def exit_code(self) -> int:

@@ -154,6 +154,8 @@ class LocalPart(Struct):
         outcome.has_team_file |= await ctx.database.read(lambda tx: any(map(partial(team.is_team_fact, tx), self.ids)))
         named_ids = self.selected if plan.follows_moves else []
         statements = await ctx.database.read(partial(name_statements, fact_ids=named_ids))
+        # Only a fact knows its message, so the messages are hidden first.
+        outcome.hidden_messages += await commands.hide_source_messages(ctx, fact_ids)
         # While the text exists: drop the reasons of votes, hash the lines for imports, and sample the bytes.
         await commands.prepare(ctx, fact_ids)
         samples = await scrub.take_samples(ctx, fact_ids)
@@ -172,6 +174,7 @@ class LocalPart(Struct):
                 raise NotFound(f"no such fact: {self.selected[0]}", "it may have been forgotten already")
         # Another process may have imported an edit or learned a repeat since the plan.
         late = await ctx.database.read(partial(list_remaining_repeats, erased_ids=named_ids, statements=statements))
+        outcome.hidden_messages += await commands.hide_source_messages(ctx, late)
         results |= await commands.erase_remaining(ctx, [*self.selected, *late], follows_moves=plan.follows_moves)
         self.ids = list(dict.fromkeys([*self.ids, *results]))
         self.store.erased += [*self.patterns, *self.ids]

@@ -13,6 +13,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.facts import entry_marks, lookup, pins, team
+from cortex.memory.facts.application_data import HIDDEN
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
 from cortex.memory.gate.labels import has_state
@@ -256,16 +257,40 @@ def open_spares(tx: Tx, log: LogAppender, fact_ids: Collection[str], leaving: Co
         replacing.record_again(tx, log, structs.replace(spare, valid_until=None, meta=meta))
 
 
-def _retract_repeats(tx: Tx, log: LogAppender, changed: Fact) -> None:
-    """Retract the repeats of a user's fact that was just retracted or corrected."""
+def hide_messages(tx: Tx, log: LogAppender, message_ids: Iterable[str]) -> None:
+    """Keep these messages out of recall, search and learning. The flag travels with them in a sync or an export."""
+    from cortex.memory.messages import rules  # imported late for fast start-up
+
+    for message_id in message_ids:
+        revisions = lookup.read_history(tx, message_id)
+        if revisions and revisions[-1].retired_at is None and not rules.is_hidden(revisions[-1]):
+            log.split_batch()
+            replacing.record_again(tx, log, rules.add_flag(revisions[-1], HIDDEN))
+
+
+def hide_sources(tx: Tx, log: LogAppender, retracted: list[Fact]) -> list[str]:
+    """Hide the messages from which a user's retracted facts came, and return their ids."""
+    ids = [fact.id for fact in retracted if fact.thread is None and is_user_project(fact.project)]
+    if not ids:
+        return []
+    from cortex.memory.learned.source_messages import list_source_ids  # imported late for fast start-up
+
+    message_ids = list_source_ids(tx, ids)
+    hide_messages(tx, log, message_ids)
+    return message_ids
+
+
+def _retract_repeats(tx: Tx, log: LogAppender, changed: Fact) -> list[Fact]:
+    """Retract and return the repeats of a user's fact that was just retracted or corrected."""
     if changed.thread is not None or not is_user_project(changed.project):
-        return
+        return []
     from cortex.memory.learned.messages import list_repeats  # imported late for fast start-up
 
-    for repeat in list_repeats(tx, [changed.id]):
-        if repeat.retired_at is None:
-            log.split_batch()
-            facts.retract(tx, log, repeat.id, None)
+    repeats = [repeat for repeat in list_repeats(tx, [changed.id]) if repeat.retired_at is None]
+    for repeat in repeats:
+        log.split_batch()
+        facts.retract(tx, log, repeat.id, None)
+    return repeats
 
 
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
@@ -337,10 +362,14 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         versions.end_shadowed(tx, log, self.fact_id)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         withdraw_learned(tx, log, [fact])
-        _retract_repeats(tx, log, fact)
+        hidden_ids = hide_sources(tx, log, [fact, *_retract_repeats(tx, log, fact)])
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach, hidden=self.hidden))
         notes += team.describe_endings(tx, [fact.id])
+        if hidden_ids:
+            from cortex.memory.learned.source_messages import describe_hidden  # imported late for fast start-up
+
+            notes += describe_hidden(hidden_ids)
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
 

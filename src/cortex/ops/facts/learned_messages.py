@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache, partial
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Literal, NamedTuple
 
 from msgspec import Meta, Struct, json, structs
 
@@ -16,7 +16,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.facts import file_parts, lookup
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
-from cortex.memory.learned import messages
+from cortex.memory.learned import messages, source_messages
 from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.messages import rules
 from cortex.memory.model import Fact, RevisionContent, StoredFact
@@ -24,7 +24,7 @@ from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing, write
-from cortex.ops.facts.commands import FactsStored, open_spares
+from cortex.ops.facts.commands import FactsStored, hide_messages, open_spares
 from cortex.ops.facts.threads import require_user
 from cortex.ops.facts.write import NewFact, StoredFacts
 from cortex.ops.journal import Command
@@ -33,7 +33,7 @@ from cortex.ops.operation import Access, Order, Request, Serving, operation
 # One request to a model has at most this many of the user's messages.
 LEARN_MESSAGES_MAX = 50
 # Its known facts are chosen from this many, most recently changed first.
-LEARN_STATEMENTS_MAX = 1_000
+LEARN_STATEMENTS_MAX = 10_000
 # Two stems of this length count as one word if one begins with the other, as those of "allergic" and "allergy" do.
 _STEM_CHARS_MIN = 5
 
@@ -43,8 +43,8 @@ _WAS_ERASED = (
     " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = f.id)"
 )
 _IS_READABLE = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.retired_at IS NULL"
-_WAS_RETRACTED = (
-    f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
+_FIND_DISMISSED = (
+    f"SELECT r.fact_id {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
     " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.content = r.content"
     f""" AND (n.retired_at IS NULL OR n.meta ->> '$."{rules.WITHDRAWN}"'))"""
 )
@@ -104,6 +104,13 @@ class FactFromMessage(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     repeats: fields.FactId | None = None
 
 
+class _Repeat(NamedTuple):
+    """A fact that is stated again. With `has_own_words`, its text can outlive the other messages that state it."""
+
+    fact: FactFromMessage
+    has_own_words: bool
+
+
 class StoreLearned(Request[StoredFacts], frozen=True, kw_only=True):
     """Store what a model learned from messages."""
 
@@ -146,6 +153,8 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
     shown: dict[str, int]
     store: FactsStored
     spares: FactsStored
+    # The messages that state a deleted fact again, and their replies.
+    hidden: tuple[str, ...] = ()
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         is_unread = set(self.read).issubset(messages.list_unread_ids(tx, self.project, log.ts))
@@ -154,6 +163,7 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
         stored = self.store.apply(tx, log)
         log.split_batch()
         open_spares(tx, log, [spare.id for spare in self.spares.apply(tx, log)])
+        hide_messages(tx, log, self.hidden)
         return stored
 
 
@@ -175,23 +185,32 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     Nothing is stored if a message has been read meanwhile, or a fact in `shown` has changed.
     """
     project = require_user(ctx, "learn from messages")
-    repeats: list[tuple[NewFact, str | None]] = []
+    repeats: list[_Repeat] = []
+    hidden: list[str] = []
 
     def build(tx: Tx) -> list[NewFact]:
         turns = (_get_fact(tx, ctx, name) for name in request.read)
         read = [rules.name_reading(messages.find_original_id(tx, turn.id), turn) for turn in turns]
+        wanted = []
+        for fact in request.facts:
+            message = _get_fact(tx, ctx, fact.message)
+            dismissal = _find_dismissal(tx, ctx, fact.content, message)
+            if dismissal is None:
+                wanted.append(fact)
+            elif dismissal == "deleted":
+                hidden.extend(source_messages.list_exchange_ids(tx, message, fact.content))
         firsts = []
-        for first, others in _group_statements(tx, ctx, request.facts):
+        for first, others in _group_statements(tx, ctx, wanted):
             if first is not None:
                 firsts.append(_build_fact(tx, ctx, first))
-            repeats.extend((_build_fact(tx, ctx, fact), fact.repeats) for fact in others)
+            repeats.extend(others)
         return [*firsts, _build_progress(read, request.refused)]
 
     new = await ctx.database.read(build)
     store = await write.resolve_replaced(
         ctx, write.decide_all(ctx, new, allow_secret=False), [one.replaces for one in new]
     )
-    spares = await ctx.database.read(lambda tx: [_build_spare(tx, ctx, *repeat, store.facts) for repeat in repeats])
+    spares = await ctx.database.read(lambda tx: [_build_spare(tx, ctx, repeat, store.facts) for repeat in repeats])
     *stored, _ = await ctx.journal.commit(
         MessagesLearned(
             actor=store.actor,
@@ -201,6 +220,7 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
             shown=request.shown,
             store=store,
             spares=write.decide_all(ctx, list(filter(None, spares)), allow_secret=False),
+            hidden=tuple(hidden),
         )
     )
     duplicates = sum(fact.duplicate for fact in stored)
@@ -209,16 +229,12 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
 
 def _group_statements(
     tx: Tx, ctx: Context, facts: list[FactFromMessage]
-) -> Iterator[tuple[FactFromMessage | None, list[FactFromMessage]]]:
-    """Yield the fact that first makes each statement, or None for a known one, and its repeats.
-
-    A repeat outlives the statement's other messages, so it is dropped if it has a word that only they have.
-    """
+) -> Iterator[tuple[FactFromMessage | None, list[_Repeat]]]:
+    """Yield the fact that first makes each statement, or None for a known one, and its repeats."""
     read_stems = cache(partial(_read_stems, tx, ctx))
     groups = defaultdict(list)
     for fact in facts:
-        if not _was_dismissed(tx, ctx, fact.content, _get_fact(tx, ctx, fact.message)):
-            groups[fact.content, fact.repeats].append(fact)
+        groups[fact.content, fact.repeats].append(fact)
     for (content, known_id), group in groups.items():
         if known_id is None and len(group) == 1:
             yield group[0], []
@@ -229,12 +245,13 @@ def _group_statements(
             has_source = query_value(tx, _IS_READABLE, (known.project, known.source))
             stated |= read_stems(str(known.source) if has_source else known.id)
         stated &= _extract_all_stems(content)
-        repeats = [fact for fact in group if _has_stems(read_stems(fact.message), stated)]
+        repeats = [_Repeat(fact, _has_stems(read_stems(fact.message), stated)) for fact in group]
         if known_id is not None:
             yield None, repeats
             continue
         replaced_id = next((fact.replaces for fact in group if fact.replaces), None)
-        yield structs.replace((repeats or group)[0], replaces=replaced_id), repeats[1:]
+        first, *others = sorted(repeats, key=lambda repeat: not repeat.has_own_words)
+        yield structs.replace(first.fact, replaces=replaced_id), others
 
 
 def _get_fact(tx: Tx, ctx: Context, name: str) -> Fact:
@@ -291,25 +308,34 @@ def _build_fact(tx: Tx, ctx: Context, fact: FactFromMessage) -> NewFact:
     return structs.replace(new, replaces=[old.id])
 
 
-def _build_spare(
-    tx: Tx, ctx: Context, repeat: NewFact, known_id: str | None, new: tuple[RevisionContent, ...]
-) -> NewFact | None:
-    """Build the spare for a known fact, or for the `new` one with the same text."""
+def _build_spare(tx: Tx, ctx: Context, repeat: _Repeat, new: tuple[RevisionContent, ...]) -> NewFact | None:
+    """Build the spare for a known fact, or for the `new` one with the same text.
+
+    If it could not take that fact's place, build a record without its text. Deleting the fact then finds the message.
+    """
+    spare = _build_fact(tx, ctx, repeat.fact)
+    can_replace = repeat.has_own_words
     first: Fact | RevisionContent
-    if known_id is None:
-        first = next(fact for fact in new if fact.content == repeat.content)
+    if repeat.fact.repeats is None:
+        first = next(fact for fact in new if fact.content == spare.content)
         statement = first.id
     else:
-        first = _get_fact(tx, ctx, known_id)
+        first = _get_fact(tx, ctx, repeat.fact.repeats)
         statement = messages.name_statement(lookup.read_history(tx, first.id)[0])  # a revision can replace `meta`
         if first.key is not None and file_parts.META_KEY not in (first.meta or {}):
-            return None  # the key's next value would not end the repeat
-    if first.source == repeat.source:
+            can_replace = False  # the key's next value would not end the repeat
+    if first.source == spare.source:
         return None
-    end = times.from_micros(times.to_micros(str(repeat.valid_from)) + 1)
-    meta = {**(repeat.meta or {}), messages.REPEATS: statement, messages.SPARE: True}
+    end = times.from_micros(times.to_micros(str(spare.valid_from)) + 1)
+    meta = {**(spare.meta or {}), messages.REPEATS: statement}
     meta.pop(REPLACED_BY, None)
-    return structs.replace(repeat, valid_until=Deadline(end), meta=meta, replaces=[])
+    spare = structs.replace(spare, valid_until=Deadline(end), meta=meta, replaces=[])
+    if can_replace:
+        return structs.replace(spare, meta={**meta, messages.SPARE: True})
+    key = f"repeated {statement} {spare.source}"
+    return structs.replace(
+        spare, content="Stated again", type=PROGRESS_TYPE, tags=[LEARNED_TAG, PROGRESS_TYPE], key=key
+    )
 
 
 def _has_secret(field: str, value: object) -> bool:
@@ -325,15 +351,18 @@ def _describes_message(meta_key: str) -> bool:
     return meta_key in {"role", "name", "imported"} or meta_key.startswith("cortex.")
 
 
-def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
-    """Check whether a fact with this text was forgotten, retracted or corrected after the message was written."""
+def _find_dismissal(tx: Tx, ctx: Context, text: str, message: Fact) -> Literal["deleted", "corrected"] | None:
+    """Return what the user did to a fact with this text after the message was written, if anything."""
     from cortex.memory.erasure import forgotten_lines  # imported late for fast start-up
 
     hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
     flag = messages.WITH_MESSAGE
     if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one, flag)) for one in hashed):
-        return True
-    return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
+        return "deleted"
+    fact_id = query_value(tx, _FIND_DISMISSED, (message.project, message.valid_from, text))
+    if fact_id is None:
+        return None
+    return "corrected" if query_value(tx, _IS_READABLE, (message.project, fact_id)) else "deleted"
 
 
 def _build_progress(read: list[str], refused: dict[str, int]) -> NewFact:

@@ -8,10 +8,11 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
 from cortex.memory.facts import team
 from cortex.memory.learned.messages import list_repeats
+from cortex.memory.learned.source_messages import describe_hidden, list_source_ids
 from cortex.memory.model import Fact
 from cortex.memory.versions import versions
 from cortex.ops.context import Context
-from cortex.ops.facts.commands import withdraw_learned
+from cortex.ops.facts.commands import hide_sources, withdraw_learned
 from cortex.ops.facts.selection import (
     SELECTOR_OPTIONS,
     FactSelector,
@@ -42,6 +43,7 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
                 versions.end_shadowed(tx, log, fact_id)
                 retracted.append(facts.retract(tx, log, fact_id, None))
         withdraw_learned(tx, log, retracted)
+        hide_sources(tx, log, retracted)
 
 
 class RetractedFacts(Result, frozen=True, kw_only=True):
@@ -87,6 +89,8 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])
             await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
             ctx.progress(start + len(batch), len(ids), "retracting")
+        hidden_ids = await ctx.database.read(lambda tx: list_source_ids(tx, ids))
+        note = " ".join([note, *describe_hidden(hidden_ids)]).strip()
     if await ctx.database.read(lambda tx: team.describe_endings(tx, ids)):
         advice = "run `cortex share --remove ID...` to delete them, then commit and push"
         note = f"{note} The team's files in {team.TEAM_FOLDER} still have the old text: {advice}.".lstrip()

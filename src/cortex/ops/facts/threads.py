@@ -25,7 +25,10 @@ MessageId = Annotated[str, Meta(description="Only the messages that were added w
 
 
 class ThreadMessage(Result, frozen=True, kw_only=True):
-    """A message without its speaker's label. `id` is its fact's id, and `message_id` is the caller's own."""
+    """A message without its speaker's label. `id` is its fact's id, and `message_id` is the caller's own.
+
+    Recall and search omit a `hidden` message, because a fact that came from it was deleted.
+    """
 
     id: str
     message_id: str | None
@@ -38,6 +41,7 @@ class ThreadMessage(Result, frozen=True, kw_only=True):
     edited_at: str | None
     tags: list[str]
     meta: dict[str, Any]
+    hidden: bool = False
 
 
 class MessagePage(Result, frozen=True, kw_only=True):
@@ -169,6 +173,7 @@ def to_thread_message(fact: Fact) -> ThreadMessage:
         edited_at=texts.get(rules.EDITED_AT),
         tags=fact.tags,
         meta={name: value for name, value in meta.items() if name != "role" and not name.startswith("cortex.")},
+        hidden=rules.is_hidden(fact),
     )
 
 

@@ -1,0 +1,294 @@
+"""Deleting a fact of an application's user hides the messages from which it came."""
+
+import json
+import re
+import sys
+import uuid
+
+import pytest
+
+import cortex
+import forked
+from user_stores import ON_POSTGRES
+
+PREGNANT = "The user is pregnant."
+CAT = "The user has a cat."
+FACTS = {"pregnant": PREGNANT, "cat": CAT}
+CHAT = [
+    ("user", "Hello"),
+    ("assistant", "Good morning"),
+    ("user", "I am pregnant, due in June, and I have a cat"),
+    ("assistant", "Congratulations! Pregnant people should not clean the litter."),
+    ("assistant", "June is a fine month."),
+    ("user", "Which tea is calming?"),
+    ("assistant", "Camomile"),
+]
+BOTH_WAYS = pytest.mark.parametrize("removal", ["forget", "retract"])
+
+
+def read_facts(prompt):
+    lines = re.findall(r"^(U\d+) (.*)", prompt, re.MULTILINE)
+    items = [
+        {"text": FACTS[word], "turn": turn, "quote": word} for turn, line in lines for word in FACTS if word in line
+    ]
+    return json.dumps({"facts": items})
+
+
+def reply_with(text, quote, **more):
+    return lambda _: json.dumps({"facts": [{"text": text, "turn": "U1", "quote": quote, **more}]})
+
+
+def open_local(folder):
+    return cortex.open(folder / "a.db", home=folder, embedder_kind="none")
+
+
+@pytest.fixture(params=["local", ON_POSTGRES])
+def ana(request, tmp_path):
+    with open_local(tmp_path) if request.param == "local" else request.getfixturevalue(request.param) as memory:
+        yield memory.for_user(str(uuid.uuid4()))
+
+
+def tell(user):
+    ids = [fact.id for fact in user.add(CHAT).facts]
+    assert user.learn(read_facts).problems == []
+    return ids
+
+
+def find_id(user, text):
+    return next(fact.id for fact in user.list_facts() if fact.content == text)
+
+
+def read_everything(user, **options):
+    """Return all the text that a model could get from the memory, in lower case."""
+    query = "pregnant June tea cat"
+    hits = user.search(query, context=5, top_k=50, **options)
+    texts = [fact.content for hit in hits for fact in (hit.fact, *hit.context)]
+    return " ".join([user.recall(query, **options).text, user.recall().text, *texts]).lower()
+
+
+@BOTH_WAYS
+def test_recall_and_search_omit_the_message_and_its_reply(ana, removal):
+    tell(ana)
+    assert "june" in read_everything(ana)
+
+    getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    remaining = read_everything(ana)
+    assert "pregnant" not in remaining
+    assert "june" not in remaining
+    assert CAT.lower() in remaining
+    assert "good morning" in remaining
+    assert "camomile" in remaining
+
+
+@BOTH_WAYS
+def test_the_thread_keeps_its_messages(ana, removal):
+    tell(ana)
+
+    getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    listed = ana.list_messages().messages
+    assert [(message.role, message.content) for message in listed] == CHAT
+    assert [message.seq for message in listed if message.hidden] == [2, 3, 4]
+    assert [message.edited_at for message in listed] == [None] * len(CHAT)
+    assert len([fact for fact in ana.export() if fact.thread]) == len(CHAT)
+
+
+def test_the_receipt_names_the_messages_that_remain(ana):
+    ids = tell(ana)
+
+    receipt = ana.forget(find_id(ana, PREGNANT))
+
+    assert receipt.messages == ids[2:5]
+    assert ids[2] in receipt.note
+    assert "erase the thread" in receipt.note
+    for message_id in receipt.messages:
+        ana.forget(message_id)
+    assert "regnant" not in str(ana.export(history=True))
+
+
+def test_a_retraction_names_the_messages_that_remain(ana):
+    ids = tell(ana)
+
+    (note,) = ana.retract(find_id(ana, PREGNANT)).notes
+
+    assert ", ".join(ids[2:5]) in note
+
+
+def test_a_query_of_the_past_omits_the_messages_of_a_forgotten_fact(ana):
+    tell(ana)
+    before = ana.show(find_id(ana, CAT)).recorded_at
+
+    ana.forget(find_id(ana, PREGNANT))
+
+    assert "camomile" in read_everything(ana, known_at=before)
+    assert "pregnant" not in read_everything(ana, known_at=before)
+
+
+@BOTH_WAYS
+@pytest.mark.parametrize("again", ["I am pregnant", "We are expecting"], ids=["spare", "copied words"])
+def test_every_message_that_states_the_fact_is_hidden(ana, removal, again):
+    tell(ana)
+    ana.add([("user", again), ("assistant", "When in June?")], thread="later")
+    assert ana.learn(reply_with(PREGNANT, again)).problems == []
+
+    getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    assert [message.hidden for message in ana.list_messages(thread="later").messages] == [True, True]
+
+
+@BOTH_WAYS
+def test_a_message_that_was_unread_at_the_deletion_is_hidden_once_it_is_read(ana, removal):
+    tell(ana)
+    ana.add([("user", "As I said, I am pregnant"), ("assistant", "Due in June")], thread="later")
+    getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    assert ana.learn(read_facts).learned == []
+
+    assert "pregnant" not in read_everything(ana)
+    assert "june" not in read_everything(ana)
+
+
+def test_the_user_can_say_it_again(ana):
+    tell(ana)
+    ana.forget(find_id(ana, PREGNANT))
+
+    ana.add("Remember after all that I am pregnant")
+    ana.learn(read_facts)
+
+    assert PREGNANT in ana.recall().text
+
+
+def test_the_learner_does_not_see_a_hidden_reply(ana):
+    ana.add([("user", "I am pregnant"), ("assistant", "Congratulations on the baby")])
+    ana.learn(read_facts)
+    ana.add("Thanks")
+    ana.forget(find_id(ana, PREGNANT))
+    prompts = []
+
+    ana.learn(lambda prompt: prompts.append(prompt) or '{"facts": []}')
+
+    assert "U1 Thanks" in prompts[0]
+    assert "Congratulations" not in prompts[0]
+
+
+def test_the_question_is_hidden_if_the_fact_has_its_words(ana):
+    ana.add([("assistant", "Are you pregnant?"), ("user", "Yes, I am")])
+    ana.learn(reply_with(PREGNANT, "Yes"))
+
+    ana.forget(find_id(ana, PREGNANT))
+
+    assert ana.recall("pregnant").text == ""
+
+
+def test_the_reply_may_follow_further_messages_of_the_user(ana):
+    ana.add([("user", "I am pregnant"), ("user", "Which tea?"), ("assistant", "None while pregnant"), ("user", "Oh")])
+    ana.learn(read_facts)
+
+    ana.forget(find_id(ana, PREGNANT))
+
+    assert [message.hidden for message in ana.list_messages().messages] == [True, False, True, False]
+
+
+def test_a_stored_fact_can_name_its_message(ana):
+    (message,) = ana.add("I am pregnant").facts
+
+    ana.forget(ana.store(PREGNANT, source=message.id).id)
+
+    assert ana.recall("pregnant").text == ""
+    assert ana.learn(read_facts).messages == 0
+
+
+def test_a_fact_cannot_hide_another_users_message(tmp_path):
+    with open_local(tmp_path) as memory:
+        (message,) = memory.for_user("ben").add("I like tea").facts
+        ana = memory.for_user("ana")
+
+        assert ana.forget(ana.store("Likes tea", source=message.id).id).messages == []
+        assert memory.for_user("ben").search("tea")
+
+
+@pytest.mark.parametrize("change", ["erase thread", "forget message", "retract message", "correct fact"])
+def test_other_changes_hide_nothing(ana, change):
+    tell(ana)
+    (message,) = ana.add("The baby came in June", thread="second").facts
+    (birth,) = ana.learn(reply_with("Had a baby.", "baby", replaces="K1")).learned
+
+    match change:
+        case "erase thread":
+            ana.erase(thread="second")
+        case "forget message":
+            ana.forget(message.id)
+        case "retract message":
+            ana.retract(message.id)
+        case _:
+            ana.revise(birth.id, content="Had twins.")
+
+    assert not [fact for fact in ana.export() if "cortex.hidden" in (fact.meta or {})]
+
+
+def test_only_a_new_text_shows_a_message_again(ana):
+    ids = tell(ana)
+    ana.forget(find_id(ana, PREGNANT))
+
+    ana.revise(ids[2], meta={"stars": 5})
+    assert "pregnant" not in read_everything(ana)
+
+    ana.revise(ids[2], content="I have a ginger cat")
+    assert "ginger" in read_everything(ana)
+
+
+@pytest.mark.parametrize("removal", ["forget", "retract"])
+def test_a_bulk_deletion_hides_the_messages_too(tmp_path, removal):
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        ids = tell(ana)
+
+        result = getattr(memory, f"{removal}_many")(project=ana.project, tags=["learned"], yes=True)
+
+        assert ids[2] in result.note
+        assert "pregnant" not in read_everything(ana)
+        assert "regnant" not in str(memory.search("pregnant", all_projects=True))
+
+
+@BOTH_WAYS
+@pytest.mark.parametrize("is_learned_later", [False, True])
+def test_a_restore_keeps_the_messages_hidden(tmp_path, removal, is_learned_later):
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        ana.add(CHAT)
+        if not is_learned_later:
+            ana.learn(read_facts)
+        memory.backup(str(tmp_path / "backup.db"))
+        ana.learn(read_facts)
+        getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    forked.run(
+        [sys.executable, "-m", "cortex", "--db", tmp_path / "a.db", "restore", tmp_path / "backup.db"], check=True
+    )
+
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        ana.learn(read_facts)
+        assert "pregnant" not in read_everything(ana)
+        assert "camomile" in read_everything(ana)
+
+
+@pytest.mark.parametrize("is_deleted_first", [True, False])
+def test_hiding_works_across_an_export(tmp_path, is_deleted_first):
+    export = str(tmp_path / "users.jsonl")
+    with open_local(tmp_path / "old") as memory:
+        ana = memory.for_user("ana")
+        tell(ana)
+        if is_deleted_first:
+            ana.forget(find_id(ana, PREGNANT))
+        memory.export_facts(export, project_prefix="users/")
+
+    with open_local(tmp_path / "new") as memory:
+        memory.import_files([export])
+        ana = memory.for_user("ana")
+        if not is_deleted_first:
+            ana.forget(find_id(ana, PREGNANT))
+
+        assert "pregnant" not in read_everything(ana)
+        assert len(ana.list_messages().messages) == len(CHAT)
