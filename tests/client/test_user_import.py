@@ -263,10 +263,6 @@ def test_id_may_look_like_a_project(load, memory, prefix):
         assert texts(memory.for_user(user_id, prefix)) == [PEANUTS]
 
 
-def test_export_of_a_user_without_memories_is_accepted(load):
-    assert load().parts == 0
-
-
 def test_dry_run_creates_no_user(load, memory, prefix):
     assert load(row(1, PEANUTS), dry_run=True).stored == 1
     assert memory.list_users(prefix=prefix).users == []

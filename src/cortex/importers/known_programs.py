@@ -145,6 +145,12 @@ def is_slack(head: str, keys: JsonKeys) -> bool:
     return is_listed and all(re.search(sign, head) for sign in _SLACK_SIGNS)
 
 
+def is_empty_mem0(head: str, keys: JsonKeys) -> bool:
+    """Check for mem0's responses for users without memories. Other users may follow later in the file."""
+    is_page = keys.outer <= {"results", "count", "next", "previous"} and not keys.inner
+    return is_page and re.search(r'"results"\s*:\s*\[\s*\]', head) is not None
+
+
 def has_notes(keys: JsonKeys) -> bool:
     in_lists = {key for name in keys.lists for key in keys.inner.get(name, ())}
     return bool(keys.lists & columns.NOTE_LISTS) or any(map(columns.is_note_key, keys.outer | in_lists))

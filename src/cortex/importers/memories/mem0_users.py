@@ -40,7 +40,7 @@ def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict
 def _read_records(path: Path, form: str, options: ReadOptions) -> Iterator[Record | Skip]:
     if form == "openmemory":
         return openmemory.read_memories(path, options)
-    # The export of a user without memories has nothing by which to detect its format.
+    # The empty list of a user without memories has nothing by which to detect its format.
     is_empty = form == "jsonl" and path.stat().st_size > 0 and not any(mem0.read_records(path, options))
     if form != "mem0" and not is_empty:
         raise Invalid(
