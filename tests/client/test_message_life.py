@@ -62,6 +62,7 @@ def test_only_a_retry_is_not_stored(any_memory: SyncCortex, prefix: str, ana: Sy
     assert not ana.add(OSLO, thread="other").facts[0].duplicate
     assert not any_memory.for_user("ben", prefix).add(OSLO).facts[0].duplicate
     assert not ana.add([OSLO | {"id": "__fake_id__"}] * 2).facts[1].duplicate
+    assert not ana.add([OSLO | {"id": ""}] * 2).facts[1].duplicate
 
 
 def test_a_callers_id_is_not_taken_for_a_fact_id(any_memory: SyncCortex, prefix: str, ana: SyncUserMemory) -> None:

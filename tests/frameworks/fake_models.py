@@ -1,6 +1,7 @@
 """Scripted responses in the formats of Anthropic's and OpenAI's APIs."""
 
 import json
+import re
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -53,6 +54,21 @@ def respond_as_openai(request: Json, tool: str | None = None, arguments: str = "
     return {"id": "resp_1", "object": "response", "created_at": 1, "model": request["model"], "output": [output]}
 
 
+def encode_openai_stream(response: Json) -> bytes:
+    """Encode a response as the events of OpenAI's Responses API, with one word in each delta."""
+    [item] = response["output"]
+    place = {"output_index": 0, "item_id": item["id"]}
+    words = [word for part in item.get("content", ()) for word in re.findall(r"\s*\S+", part["text"])]
+    events = [
+        {"type": "response.created", "response": response},
+        {"type": "response.output_item.added", "item": item, **place},
+        *({"type": "response.output_text.delta", "delta": word, **place} for word in words),
+        {"type": "response.output_item.done", "item": item, **place},
+        {"type": "response.completed", "response": response | {"usage": {"input_tokens": 1, "output_tokens": 1}}},
+    ]
+    return "".join(f"data: {json.dumps(event)}\n\n" for event in events).encode()
+
+
 @contextmanager
 def serve_responses(respond: Responder) -> Iterator[tuple[str, list[Json]]]:
     """Answer on a loopback port. Yield the URL and the list of requests."""
@@ -61,9 +77,11 @@ def serve_responses(respond: Responder) -> Iterator[tuple[str, list[Json]]]:
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             requests.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            body = json.dumps(respond(requests[-1])).encode()
-            self.send_response(200)
-            self.send_header("Content-Type", "application/json")
+            response = respond(requests[-1])
+            is_stream = requests[-1].get("stream") and "output" in response
+            body = encode_openai_stream(response) if is_stream else json.dumps(response).encode()
+            self.send_response(400 if "error" in response else 200)
+            self.send_header("Content-Type", "text/event-stream" if is_stream else "application/json")
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)

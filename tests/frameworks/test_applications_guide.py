@@ -7,9 +7,12 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+import uuid
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, field
+from itertools import pairwise
 from pathlib import Path
 
 import httpx2
@@ -17,7 +20,8 @@ import pytest
 from fake_models import respond_as_openai, serve_responses
 
 import cortex
-from local_model import MODELS, needs_model
+from cortex import SyncCortex
+from local_model import MODELS, needs_model, needs_multilingual
 from nodes import Node
 from suites import needs, needs_package
 
@@ -43,6 +47,29 @@ export async function checkTypes(messages: SdkMessage[]) {
   await POST("/v1/users/add", { body: { user: "a", messages: [{ role: 1 }] } });
 }
 """
+# The class behind `useChat`, without React. Its arguments are the service's URL, the user and the steps.
+CHAT_CLIENT = """
+import { AbstractChat, DefaultChatTransport } from "ai";
+
+const [url, user, ...steps] = process.argv.slice(2);
+const state = {
+  status: "ready",
+  messages: [],
+  pushMessage(message) { this.messages = [...this.messages, message]; },
+  popMessage() { this.messages = this.messages.slice(0, -1); },
+  replaceMessage(index, message) { this.messages = this.messages.with(index, message); },
+  snapshot: (value) => structuredClone(value),
+};
+const transport = new DefaultChatTransport({ api: `${url}/chat`, headers: { "X-User": user } });
+const chat = new AbstractChat({ id: "dinner", transport, state });
+for (const step of steps) {
+  if (step === "retry") await chat.regenerate();
+  else if (step.startsWith("edit ")) await chat.sendMessage({ text: step.slice(5), messageId: chat.messages.at(-2).id });
+  else await chat.sendMessage({ text: step });
+  console.log(chat.error?.message ?? "ok");
+}
+"""
+ALLERGY = "I am allergic to kumquats"
 
 pytestmark = [
     needs_package("gunicorn"),
@@ -90,7 +117,14 @@ def send(client: httpx2.Client, user: str, route: str, **body: str):
 
 
 def repeat_question(request: dict) -> dict:
-    return respond_as_openai(request | {"input": request["input"][-1:]})
+    question = request["input"][-1]["content"].rpartition("\n\n")[2]
+    return respond_as_openai(request | {"input": [{"role": "user", "content": question}]})
+
+
+def shares_prefix(earlier: dict, later: dict) -> bool:
+    """Check whether a request starts with all of an earlier one, apart from its last message."""
+    history = earlier["input"][:-1]
+    return earlier | {"input": history} == later | {"input": later["input"][: len(history)]}
 
 
 def list_files_with(folder: Path, text: str) -> list[str]:
@@ -109,7 +143,7 @@ def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path
     with serve_responses(repeat_question) as (url, prompts), run_service(tmp_path, url) as client:
         send(client, "ana", "POST /chat", text="I am allergic to kumquats")
         send(client, "ana", "POST /chat", text="Which fruit must I avoid?")
-        assert "kumquats" in prompts[-1]["instructions"]
+        assert "kumquats" in prompts[-1]["input"][-1]["content"]
         earlier = [{"role": role, "content": "I am allergic to kumquats"} for role in ("user", "assistant")]
         assert earlier == prompts[-1]["input"][:-1]
         assert "kumquats" in send(client, "ana", "GET /search?q=allergy")[0]["fact"]["content"]
@@ -136,6 +170,30 @@ def test_service_keeps_every_write_and_erases_a_user(writes: int, tmp_path: Path
         assert memory.verify().ok
 
 
+def test_service_keeps_the_start_of_its_prompt(tmp_path: Path) -> None:
+    with serve_responses(repeat_question) as (url, prompts), run_service(tmp_path, url) as client:
+        for number in range(22):
+            send(client, "ana", "POST /chat", text=f"I ordered parcel {number}")
+
+    changes = [number for number in range(1, 22) if not shares_prefix(prompts[number - 1], prompts[number])]
+    assert changes == [11, 16, 21]
+    assert {len(prompt["input"]) - 1 for prompt in prompts[6:]} == {12, 14, 16, 18, 20}
+    assert {prompt["input"][0]["role"] for prompt in prompts} == {"user"}
+
+
+@needs_multilingual
+def test_multilingual_model_is_chosen(tmp_path: Path) -> None:
+    [(name, value)] = re.findall(r"^export (CORTEX_EMBEDDER\w+)=(\w+)", GUIDE, re.MULTILINE)
+    program = f"""
+import os, cortex
+os.environ[{name!r}] = {value!r}
+ana = cortex.open(":memory:").for_user("ana")
+ana.add(["I work as a nurse", "My dog is called Rex", "I am allergic to peanuts"])
+print(ana.search("我对什么过敏", mode="semantic")[0].fact.content)
+"""
+    assert run_python(program, tmp_path) == ["user: I am allergic to peanuts"]
+
+
 def test_learning_example(tmp_path: Path) -> None:
     setup = "import os, time\nos.environ['CORTEX_LEARN_PAUSE_SECONDS'] = '1'\n"
     waiting = """
@@ -157,62 +215,173 @@ print(facts[0].content)
         assert run_python(setup + LEARNING + waiting, tmp_path, url) == [fact["text"]]
 
 
-@contextmanager
-def run_typescript_service(folder: Path, node: Node, model_url: str) -> Iterator[httpx2.Client]:
-    with cortex.open(node.url, key=node.key) as admin:
-        key = admin.create_key(name="typescript", scopes=["write"], projects=["users/*"]).secret
-    variables = {"CORTEX_URL": node.url, "CORTEX_KEY": key, "PORT": "0", "npm_config_offline": "true"}
-    environment = build_environment(folder, model_url) | variables
+@dataclass
+class TypeScriptService:
+    """The guide's service, with a scripted model. Each reply is the next of `replies`, or what that returns."""
+
+    folder: Path
+    admin: SyncCortex
+    key_id: str
+    url: str = ""
+    prompts: list[dict] = field(default_factory=list)
+    replies: list[str | Callable[[], str]] = field(default_factory=list)
+
+    def respond(self, request: dict) -> dict:
+        reply = self.replies.pop(0)
+        text = reply if isinstance(reply, str) else reply()
+        if text == "refuse":
+            return {"error": {"message": "the model refused"}}
+        tool = "today" if text == "call a tool" else None
+        return respond_as_openai(request | {"input": [{"role": "user", "content": text}]}, tool)
+
+    def chat(self, user: str, *steps: str) -> list[str]:
+        """Take the steps as a browser would. Return the error that each one shows, or `ok`."""
+        command = ["node", "client.mjs", self.url, user, *steps]
+        return subprocess.check_output(
+            command, cwd=self.folder, env=build_environment(self.folder), text=True
+        ).splitlines()
+
+    def list_texts(self, user: str) -> list[str]:
+        return [turn.content for turn in self.admin.for_user(user).list_messages(thread="dinner").messages]
+
+
+@pytest.fixture(scope="module")
+def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("typescript")
     (folder / "node_modules").symlink_to(NODE_MODULES)
     (folder / "chat.mts").write_text(TYPESCRIPT_SERVICE + TYPE_CHECKS, encoding="utf-8")
-    *builds, start = re.findall(r"^(?:npx|node) .*", GUIDE.replace("$CORTEX_URL", node.url), re.MULTILINE)
-    for command in builds:
-        subprocess.run(command.split(), cwd=folder, env=environment, check=True)
-    with subprocess.Popen(start.split(), cwd=folder, env=environment, stdout=subprocess.PIPE) as server:
+    (folder / "client.mjs").write_text(CHAT_CLIENT, encoding="utf-8")
+    return folder
+
+
+@pytest.fixture
+def service(compiled: Path, shared_node: Node) -> Iterator[TypeScriptService]:
+    *builds, start = re.findall(r"^(?:npx|node) .*", GUIDE.replace("$CORTEX_URL", shared_node.url), re.MULTILINE)
+    environment = build_environment(compiled) | {"npm_config_offline": "true"}
+    if not (compiled / "chat.mjs").exists():
+        for command in builds:
+            subprocess.run(command.split(), cwd=compiled, env=environment, check=True)
+    with ExitStack() as stack:
+        admin = stack.enter_context(cortex.open(shared_node.url, key=shared_node.key))
+        key = admin.create_key(name=uuid.uuid4().hex, scopes=["write"], projects=["users/*"])
+        service = TypeScriptService(compiled, admin, key.id)
+        model_url, service.prompts = stack.enter_context(serve_responses(service.respond))
+        environment |= {"OPENAI_BASE_URL": model_url, "PORT": "0"}
+        environment |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": key.secret}
+        log = stack.enter_context((compiled / "errors.log").open("wb"))
+        server = subprocess.Popen(start.split(), cwd=compiled, env=environment, stdout=subprocess.PIPE, stderr=log)
+        stack.enter_context(server)
+        stack.callback(server.terminate)
         assert server.stdout is not None
-        try:
-            url = f"http://127.0.0.1:{int(server.stdout.readline())}"
-            with httpx2.Client(base_url=url, timeout=120, trust_env=False) as client:
-                yield client
-        finally:
-            server.terminate()
+        service.url = f"http://127.0.0.1:{int(server.stdout.readline())}"
+        yield service
 
 
-@needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir(), "make typescript")
-def test_typescript_service(shared_node: Node, tmp_path: Path) -> None:
-    fact = {"text": "Must avoid kumquats", "turn": "U1", "quote": "I am allergic to kumquats"}
+needs_typescript = needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir(), "make typescript")
 
-    def respond(request: dict) -> dict:
-        if isinstance(request["input"], str):
-            request = request | {"input": [{"role": "user", "content": json.dumps({"facts": [fact]})}]}
-        return repeat_question(request)
 
-    with serve_responses(respond) as (url, prompts), run_typescript_service(tmp_path, shared_node, url) as client:
-        send(client, "aB3x", "POST /chat", text=fact["quote"])
-        assert send(client, "aB3x", "POST /learn")["learned"][0]["meta"]["channel"] == "web"
+@needs_typescript
+def test_typescript_service(service: TypeScriptService) -> None:
+    fact = {"text": "Must avoid kumquats", "turn": "U1", "quote": ALLERGY}
+    service.replies = ["Noted", json.dumps({"facts": [fact]}), "A sorbet", "I do not know"]
+
+    with httpx2.Client(base_url=service.url, timeout=120, trust_env=False) as client:
+        service.chat("aB3x", ALLERGY)
+        assert send(client, "aB3x", "POST /learn")["learned"][0]["content"] == fact["text"]
         assert send(client, "aB3x", "POST /learn") == {"messages": 0}
-        assert send(client, "aB3x", "POST /chat", text="Suggest a dessert") == {"reply": "Suggest a dessert"}
-        assert fact["text"] in prompts[-1]["instructions"]
-        assert [message["role"] for message in prompts[-1]["input"]] == ["user", "assistant", "user"]
-        send(client, "Ab3X", "POST /chat", text="Am I allergic?")
-        assert "kumquats" not in json.dumps(prompts[-1])
+        service.chat("aB3x", "Suggest a dessert")
+        assert fact["text"] in json.dumps(service.prompts[-1]["input"][-1])
+        service.chat("Ab3X", "Am I allergic?")
+        assert "kumquats" not in json.dumps(service.prompts[-1])
         assert client.get("/memories").status_code == 400
         assert send(client, "aB3x", "DELETE /memories")["erased"]
         assert [len(send(client, user, "GET /memories")["facts"]) for user in ("aB3x", "Ab3X")] == [0, 2]
+
+
+@needs_typescript
+def test_typescript_service_stores_each_message_once(service: TypeScriptService) -> None:
+    service.replies = ["Noted", "call a tool", "It is Monday", "Yes", "Yes"]
+
+    assert service.chat("once", ALLERGY, "What day is it?", "Sure?", "Sure?") == ["ok"] * 4
+
+    first, calling, called, third, fourth = service.prompts
+    assert service.list_texts("once") == [ALLERGY, "Noted", "What day is it?", "It is Monday", *["Sure?", "Yes"] * 2]
+    assert called["input"][-1]["type"] == "function_call_output"
+    assert all(prompt["stream"] for prompt in service.prompts)
+    assert all(shares_prefix(*pair) for pair in pairwise([first, calling, third, fourth]))
+    assert "kumquats" in json.dumps(fourth["input"][-1])
+
+
+@needs_typescript
+@pytest.mark.parametrize(
+    ("step", "replies", "stored"),
+    [
+        ("retry", ["Noted", "Noted"], [ALLERGY, "Noted"]),
+        ("retry", ["Noted", "call a tool", "Got it"], [ALLERGY, "Got it"]),
+        ("retry", ["refuse", "Got it"], [ALLERGY, "Got it"]),
+        ("retry", ["Noted", "refuse"], [ALLERGY, "Noted"]),
+        ("edit I like kumquats", ["Noted", "Got it"], ["I like kumquats", "Got it"]),
+    ],
+)
+def test_typescript_service_replaces_a_repeated_turn(
+    service: TypeScriptService, step: str, replies: list, stored: list[str]
+) -> None:
+    user = uuid.uuid4().hex
+    service.replies = list(replies)
+
+    results = service.chat(user, ALLERGY, step)
+
+    assert [result == "ok" for result in results] == [replies[0] != "refuse", replies[-1] != "refuse"]
+    assert service.list_texts(user) == stored
+    assert len(service.admin.for_user(user).list_facts()) == len(stored)
+
+
+@needs_typescript
+def test_typescript_service_reports_an_unsaved_reply(service: TypeScriptService) -> None:
+    def revoke_key() -> str:
+        service.admin.revoke_key(id=service.key_id)
+        return "Noted"
+
+    service.replies = [revoke_key]
+
+    unsaved, refused = service.chat("unsaved", ALLERGY, "retry")
+
+    assert unsaved == "The reply was not saved."
+    assert "API key" in refused
+    assert "API key" in (service.folder / "errors.log").read_text(encoding="utf-8")
+    assert service.list_texts("unsaved") == [ALLERGY]
 
 
 def test_shared_knowledge_is_found(tmp_path: Path) -> None:
     assert run_python(SHARING, tmp_path) == ["['The shop opens at 9.']"]
 
 
-def test_export_from_mem0_is_imported(tmp_path: Path) -> None:
-    stand_in = """
-user_ids = ["ana", "bob"]
+def export_from_mem0(folder: Path, **counts: int) -> None:
+    """Run the recipe against what mem0 2.2 does on OpenSearch. The first memory of each user has expired."""
+    stand_in = f"""
+user_ids = {counts!r}
 class m:
-    get_all = lambda filters, top_k: {"results": [{"id": "m1", "memory": "Likes tea", **filters}]}
+    def get_all(*, filters, top_k=20, show_expired=False):
+        size = top_k if show_expired else max(4 * top_k, 60)
+        numbers = range(min(size, user_ids[filters["user_id"]]) if size <= 10_000 else 0)
+        rows = [dict(filters, id=f"m{{number}}", memory=f"Ordered parcel {{number}}") for number in numbers]
+        for row in rows[:1]:
+            row.update(created_at="2020-01-01T00:00:00Z", expiration_date="2021-01-01")
+        return {{"results": rows if show_expired else rows[1 : top_k + 1]}}
 """
-    importing = """
-import cortex
-print(cortex.open(":memory:").import_files(["mem0.jsonl"], user_prefix="users").stored)
-"""
-    assert run_python(stand_in + MEM0_EXPORT + importing, tmp_path) == ["2"]
+    run_python(stand_in + MEM0_EXPORT, folder)
+
+
+def test_export_from_mem0_is_imported(tmp_path: Path) -> None:
+    export_from_mem0(tmp_path, ana=0, bob=30, cy=2)
+
+    with cortex.open(":memory:", embedder_kind="none") as memory:
+        assert memory.import_files([str(tmp_path / "mem0.jsonl")], user_prefix="users").complete
+        assert [len(memory.for_user(user).list_facts(limit=50)) for user in ("ana", "bob", "cy")] == [0, 29, 1]
+
+
+def test_export_from_mem0_stops_at_a_full_page(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(subprocess.CalledProcessError):
+        export_from_mem0(tmp_path, ana=999, bob=1001)
+
+    assert "bob may have more memories" in capfd.readouterr().err

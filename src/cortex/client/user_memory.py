@@ -144,7 +144,7 @@ class UserMemory:
         mode: Mode | None = None,
         count_tokens: Callable[[str], int] | None = None,
     ) -> Briefing:
-        """Recall the user's profile and standing requests, then as many matches as fit, for the system prompt.
+        """Recall the user's profile and standing requests, then as many matches as fit, for the end of a prompt.
 
         `max_tokens` is an estimate of OpenAI's o200k tokens. For an exact limit, pass your own `count_tokens` function.
         """

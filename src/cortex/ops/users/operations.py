@@ -83,7 +83,7 @@ async def search(store: UserStore, request: requests.SearchUser) -> SearchResult
 async def recall(store: UserStore, request: requests.RecallUser) -> Briefing:
     """Recall a user's profile and the best matches.
 
-    Put `text` in the system prompt.
+    Put `text` just before the new question, so that the earlier part of the prompt can be cached.
     """
     return await store.call(request.to_general())
 

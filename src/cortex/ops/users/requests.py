@@ -143,7 +143,7 @@ class SearchUser(_UserRead[SearchResult], frozen=True, kw_only=True):
 
 
 class RecallUser(_UserRead[Briefing], frozen=True, kw_only=True):
-    """Recall a text about a user for a system prompt."""
+    """Recall a text about a user for a prompt."""
 
     general = Recall
     query_field = "query"
