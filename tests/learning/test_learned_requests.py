@@ -71,6 +71,17 @@ def test_a_game_does_not_replace_a_lasting_request(ana):
     assert "shillings" not in read_requests(ana)
 
 
+def test_a_game_is_not_shown_as_a_change_of_a_request(ana):
+    ana.add(EUROS)
+    learn(ana, "The user wants prices in euros.", "in euros")
+    ana.add("Guess the prices in euros of these toys until I say stop", thread="game")
+    assert "toys" in read_requests(ana)
+
+    learn(ana)
+
+    assert "toys" not in read_requests(ana)
+
+
 def test_a_request_ends_with_its_preference(ana):
     ana.add(EUROS)
     learn(ana, "The user wants prices in euros.", "in euros")

@@ -69,7 +69,10 @@ def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
         replaced.update(*subjects.values())
     if not requests:
         return []
-    return list(_add_changes(requests, _list_messages(source, view, _CHANGES, _CHANGE_BYTES_MAX)))
+    changes = _list_messages(source, view, _CHANGES, _CHANGE_BYTES_MAX)
+    # If a message that a model has read changed a request, it has replaced that request's preference.
+    read = map_preferences(source.tx, requests[0].message.project, [message.id for message in changes])
+    return list(_add_changes(requests, (message for message in changes if message.id not in read)))
 
 
 def _read_lasting(source: FactSource, view: TimeView) -> Iterator[tuple[Fact, dict[str, set[frozenset[str]]]]]:
