@@ -1,7 +1,7 @@
 """The briefing of a user's view, for the prompt of a chat application. `chat_packing` writes its lines.
 
 The profile and the standing requests come first, because "Suggest a dinner" does not match "Allergic to peanuts", but
-needs it. The best matches fill the rest.
+needs it. The best matches fill the rest: the user's words, then their pasted code, then the assistant's other replies.
 
 The text has dates instead of ids, authors and tool hints. Nothing fades from it, because the rules that recognize an
 agent's status reports would also hide "I am currently looking for a flat".
@@ -19,11 +19,11 @@ from cortex.memory.gate.meta_filter import MetaFilter
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.messages import fold_repeats
-from cortex.memory.messages.rules import locate_in_time
+from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, chat_packing, essentials, standing_requests
-from cortex.memory.recall.chat_packing import ChatPage
-from cortex.memory.search import search
+from cortex.memory.recall.chat_packing import ChatPage, get_role
+from cortex.memory.search import search, speakers
 from cortex.memory.search.dialogue_roles import find_asked_role
 
 # The profile and the requests may take these fractions of the budget.
@@ -36,6 +36,7 @@ _PROFILE_FACT_BYTES = 800
 _TOKENS_PER_MATCH = 25
 _MATCHES_MIN = 20
 _BEST_MATCHES = 2
+_LEADING_HITS = 3  # later hits lose their code, and later replies, which are mostly courtesies and tips, go last
 # Even a cut reply costs as much as several messages of the user, so the rank of a long text counts this many times.
 _LONG_RANK_FACTOR = 4
 # Only strong matches come before the rest of a larger profile. Their cosine is this far above the model's threshold
@@ -54,16 +55,18 @@ def brief_for_chat(
     pinned = essentials.find_pinned(sources, view)
     profile = _list_latest(profile_source, view, max_tokens)
     requests = standing_requests.find_requests(source, view)
-    matches, strong_count = _find_matches(source, wanted, view, max_tokens) if wanted else ([], 0)
+    hits, strong_count = _find_hits(source, wanted, view, max_tokens) if wanted else ([], 0)
     fold = partial(fold_repeats, chosen={})
-    pinned, profile, matches = map(fold, (pinned, profile, matches))
+    pinned, profile, hits = map(fold, (pinned, profile, hits))
+    matches = _choose_early_matches(hits, wanted.query) if wanted else []
     strong = matches[:strong_count]
 
     page = ChatPage(max_tokens, partial(search.find_passage, sources, wanted) if wanted else None)
     page.best = {fact.id for fact in pinned}
     if wanted is not None and find_asked_role(wanted.query) != "user":
         page.best |= {fact.id for fact in matches[:_BEST_MATCHES]}
-    page.unvouched |= briefings.find_unvouched(sources, [*pinned, *profile, *matches, *(fact for fact, _ in requests)])
+    page.with_code = page.best | {fact.id for fact in hits[:_LEADING_HITS]}
+    page.unvouched |= briefings.find_unvouched(sources, [*pinned, *profile, *hits, *(fact for fact, _ in requests)])
     share = max_tokens // _PROFILE_PART
     if profile_source and page.measure({fact.id: fact for fact in (*pinned, *profile)}.values()) > share:
         preferences = [fact for fact in profile if fact.type == "preference"]
@@ -78,6 +81,8 @@ def brief_for_chat(
     page.fill([*pinned, *profile], share)
     page.add_requests(requests, max(_REQUESTS_TOKENS_MIN, max_tokens // _REQUESTS_PART))
     page.fill([*strong, *profile, *matches[strong_count:]])
+    page.restore_code()
+    page.fill(hits)
 
     # Reading the latest texts even without room shows whether anything was omitted.
     latest = sorted(fold(_list_latest(source, view, page.room, len(page.lines))), key=locate_in_time, reverse=True)
@@ -106,20 +111,32 @@ def _list_latest(source: FactSource | None, view: TimeView, tokens: int, shown: 
     )
 
 
-def _find_matches(
+def _find_hits(
     source: FactSource, wanted: search.SearchQuery, view: TimeView, max_tokens: int
 ) -> tuple[list[Fact], int]:
-    """Return the matches in the order in which they get room, and the number of strong ones."""
+    """Return the matches in the order of the search, and the number of strong ones."""
     wanted = replace(wanted, top_k=min(wanted.top_k, max(_MATCHES_MIN, max_tokens // _TOKENS_PER_MATCH)))
     hits, _, ranking = search.search([source], wanted, view, chars=limits.RECALL_FACT_CHARS)
     matches = [hit.fact for hit in hits]
-    if find_asked_role(wanted.query) != "assistant":
-        matches = _defer_long_texts(matches)
     cosines = [cosine for _, cosine in ranking.lists.get("vector", ())]
     if wanted.floor is None or not cosines:
         return matches, len(matches)
     close = sum(cosine >= wanted.floor.close_from + _STRONG_MARGIN for cosine in cosines)
     return matches, max(1, max_tokens // _TOKENS_PER_STRONG_MATCH, close)
+
+
+def _choose_early_matches(hits: list[Fact], query: str) -> list[Fact]:
+    """Return the hits without the replies that go last, in the order in which they get room."""
+    if find_asked_role(query) == "assistant":
+        return hits
+    # A second person has the assistant's role too, but then both sides of the thread have names.
+    threads = {fact.thread for fact in hits if split_speaker(fact)[0] == get_role(fact)}
+    turns = [(fact, split_speaker(fact)[0]) for fact in hits if get_role(fact) == "assistant"]
+    assistants = frozenset(speaker for fact, speaker in turns if fact.thread in threads)
+    assistants -= speakers.find_speakers(assistants, query).named
+    replies = [fact.id for fact, speaker in turns if speaker in assistants]
+    late = set(replies[_LEADING_HITS:])
+    return _defer_long_texts([fact for fact in hits if fact.id not in late])
 
 
 def _defer_long_texts(matches: Sequence[Fact]) -> list[Fact]:

@@ -1,10 +1,11 @@
 """The lines of a user's recall: how a text is quoted or cut to fit, and the layout. It reads no database itself."""
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from typing import NamedTuple
 
-from cortex.base import excerpts, limits
+from cortex.base import excerpts, fences, limits
 from cortex.base.blocks import parse_blocks
 from cortex.base.excerpts import GAP, Focus
 from cortex.base.quoting import quote_lines
@@ -28,6 +29,7 @@ _TEXT_TOKENS = 400
 # The limit for pins and the best matches. The query may be about all of a list or a recipe.
 _BEST_TOKENS = 600
 _EXCERPT_TOKENS_MIN = 60
+_CODE_CHARS_MIN = 120
 LINE_TOKENS_MIN = 6
 # A longer message with a standing request gets only the room that the other requests leave.
 _REQUEST_TOKENS = 100
@@ -51,6 +53,7 @@ class ChatPage:
         self.lines: dict[str, BriefingLine] = {}
         self.room = max_tokens - estimate(HEADING)
         self.best: set[str] = set()
+        self.with_code: set[str] = set()  # other messages of the user lose their code blocks at first
         self.undated: set[str] = set()
         self.unvouched: set[str] = set()
         self._max_tokens = max_tokens
@@ -89,12 +92,22 @@ class ChatPage:
             if is_final or available < LINE_TOKENS_MIN:
                 continue
             limit = _BEST_TOKENS if fact.id in self.best else _choose_limit(fact)
-            if not _exceeds(fact.content, min(limit, available)) and self._put(fact, fact.content, reserve):
+            text = fact.content if fact.id in self.with_code else _omit_code(fact)
+            if not _exceeds(text, min(limit, available)) and self._put(fact, text, reserve):
                 continue
-            if shown is None and available >= _EXCERPT_TOKENS_MIN and is_long(fact):
+            if shown is None and available >= _EXCERPT_TOKENS_MIN and _exceeds(text, _choose_limit(fact)):
                 frame = estimate(self._name_section(fact) + self._start_line(fact))
                 if excerpt := self._cut(fact, min(limit, available - frame)):
                     self._put(fact, excerpt, reserve)
+            elif fact.id in self.with_code and not is_long(fact):
+                self._put(fact, _omit_code(fact), reserve)
+
+    def restore_code(self) -> None:
+        """Give the messages their code back until one does not fit. Skip those that would become long texts."""
+        for fact in [line.fact for line in self.lines.values() if line.abridged]:
+            is_restorable = _omit_code(fact) != fact.content and not _exceeds(fact.content, _TEXT_TOKENS)
+            if is_restorable and not self._put(fact, fact.content, 0):
+                break
 
     def complete_lines(self) -> None:
         """Replace each excerpt with its whole text, if that fits."""
@@ -183,16 +196,36 @@ class ChatPage:
 
 
 def is_long(fact: Fact) -> bool:
-    return _exceeds(fact.content, _choose_limit(fact))
+    return _exceeds(_omit_code(fact), _choose_limit(fact))
+
+
+def get_role(fact: Fact) -> str | None:
+    return (fact.meta or {}).get("role") if fact.type == MESSAGE_TYPE else None
 
 
 def _choose_limit(fact: Fact) -> int:
-    is_reply = fact.type == MESSAGE_TYPE and (fact.meta or {}).get("role") == "assistant"
-    return _REPLY_TOKENS if is_reply else _TEXT_TOKENS
+    return _REPLY_TOKENS if get_role(fact) == "assistant" else _TEXT_TOKENS
+
+
+def _omit_code(fact: Fact) -> str:
+    """Replace a user's code blocks with gaps, unless the message has nothing else or was read only in part."""
+    if get_role(fact) != "user" or "\n" not in fact.content or len(fact.content) >= limits.RECALL_FACT_CHARS:
+        return fact.content
+    _, text = split_speaker(fact)
+    words = re.sub(fences.BLOCK, _omit_block, text)
+    return fact.content.removesuffix(text) + words if words.replace(GAP, "").strip() else fact.content
+
+
+def _omit_block(block: re.Match[str]) -> str:
+    """Keep a short block, such as an error message, and one whose end is unclear, which may hold the user's words."""
+    is_closed = block[0].count(block["fence"]) == 2 and block[0].rstrip().endswith(block["fence"])
+    return GAP if is_closed and len(block[0]) >= _CODE_CHARS_MIN else block[0]
 
 
 def _exceeds(text: str, tokens: int) -> bool:
     """Check whether a text has more tokens. One of RECALL_FACT_CHARS was read only in part, so it always has."""
+    if len(text.encode()) <= tokens:  # a token has at least one byte, and counting is slow
+        return False
     return len(text) >= min(_CHARS_PER_TOKEN_MAX * tokens, limits.RECALL_FACT_CHARS) or estimate(text) > tokens
 
 
