@@ -51,8 +51,9 @@ def _find_in_pairs(text: str, lowered: str) -> Iterator[Match]:
             continue
         before = lowered[max(0, start - _NEIGHBOUR_CHARS_MAX) : start]
         after = lowered[end : end + _NEIGHBOUR_CHARS_MAX]
-        # `user=postgres password=postgres` is a well-known default.
-        is_default = value.lower() in ORDINARY_WORDS or f"={value.lower()}" in before
+        # `user=postgres password=postgres` is a well-known default, but a password that is only repeated is none.
+        names = before.split(f"={value.lower()}")[:-1]
+        is_default = value.lower() in ORDINARY_WORDS or any(not name.endswith(("password", "pwd")) for name in names)
         if not is_default and _OTHER_PAIR().search(before + after):
             yield Match("password", start, end)
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.sensitive.match import Match, remove_overlaps
+from cortex.base.sensitive.match import Match, find_exhaustively, is_note, remove_overlaps
 from cortex.base.sensitive.password_words import TOPIC_WORDS
 from cortex.base.sensitive.token_formats import get_token_pattern, identify_token
 
@@ -133,12 +133,20 @@ def mentions_credential(text: str) -> bool:
 
 def find(text: str) -> tuple[Match, ...]:
     """Return the credentials in a text, in order and without overlaps. Any random string counts as one."""
-    matches = _list_matches(text, skips_ids=False)
-    return remove_overlaps(matches) if matches else ()
+    return find_exhaustively(text, _scan)
 
 
 def find_recognisable(text: str) -> tuple[Match, ...]:
     """Like `find`, but only for credentials that their format or label identifies. Random ids and page tokens pass."""
+    return find_exhaustively(text, _scan_for_recognisable)
+
+
+def _scan(text: str) -> tuple[Match, ...]:
+    matches = _list_matches(text, skips_ids=False)
+    return remove_overlaps(matches) if matches else ()
+
+
+def _scan_for_recognisable(text: str) -> tuple[Match, ...]:
     matches = _list_matches(text, skips_ids=True)
     has_aws_key = any(match.kind == "AWS access key" for match in matches)
 
@@ -169,7 +177,7 @@ def _list_matches(text: str, *, skips_ids: bool) -> list[Match]:
         matches += password_syntax.find_passwords(text, lowered)
     if "@" in text:
         matches += _find_before_addresses(text)
-    return matches
+    return [match for match in matches if not is_note(text, match)]
 
 
 def _contains_any(text: str, parts: tuple[str, ...]) -> bool:

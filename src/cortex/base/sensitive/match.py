@@ -1,7 +1,15 @@
 """The kind and position of sensitive data in a text. A match never contains the data itself."""
 
-from collections.abc import Callable
+from bisect import bisect_right
+from collections.abc import Callable, Iterator
+from itertools import accumulate
 from typing import NamedTuple
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
+
+# If a text still shows new secrets after this many scans, everything from its first secret on counts as one.
+_SCANS_MAX = 16
+_NOTE = compile_lazily(r"\[[\w .-]{1,40} removed\]")
 
 
 class Match(NamedTuple):
@@ -21,7 +29,35 @@ def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:
     for match in sorted(matches, key=lambda match: (match.start, -match.end)):
         if not disjoint or match.start >= disjoint[-1].end:
             disjoint.append(match)
+        elif match.end > disjoint[-1].end:
+            disjoint[-1] = disjoint[-1]._replace(end=match.end)
     return tuple(disjoint)
+
+
+def find_exhaustively(text: str, find: Callable[[str], tuple[Match, ...]]) -> tuple[Match, ...]:
+    """Return the matches of `find`, and those that it finds only once the others are redacted.
+
+    A value is judged by its neighbours, and redaction changes them.
+    """
+    matches = find(text)
+    for _ in range(_SCANS_MAX):
+        if not matches or not (later := find(redact(text, matches))):
+            return matches
+        matches = remove_overlaps([*matches, *_locate_in_original(later, matches)])
+    return (matches[0]._replace(end=len(text)),)
+
+
+def _locate_in_original(later: tuple[Match, ...], redacted: tuple[Match, ...]) -> Iterator[Match]:
+    """Move matches from a redacted text to the original. A position within a note moves into the note's match."""
+    shifts = [0, *accumulate(match.end - match.start - len(_write_note(match)) for match in redacted)]
+    note_starts = [match.start - shift for match, shift in zip(redacted, shifts, strict=False)]
+
+    def move(position: int) -> int:
+        notes = bisect_right(note_starts, position)
+        return max(position + shifts[notes], redacted[notes - 1].start) if notes else position
+
+    for match in later:
+        yield Match(match.kind, move(match.start), move(match.end - 1) + 1)
 
 
 def describe_place(text: str, match: Match) -> str:
@@ -35,6 +71,16 @@ def redact(text: str, matches: tuple[Match, ...]) -> str:
     parts = []
     done = 0
     for match in matches:
-        parts += [text[done : match.start], f"[{match.kind} removed]"]
+        parts += [text[done : match.start], _write_note(match)]
         done = match.end
     return "".join([*parts, text[done:]])
+
+
+def is_note(text: str, match: Match) -> bool:
+    """Check whether a match is only the start of a note, such as `[GitHub` after `password:`."""
+    note = _NOTE().match(text, match.start)
+    return note is not None and match.end <= note.end()
+
+
+def _write_note(match: Match) -> str:
+    return f"[{match.kind} removed]"

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from cortex.base.sensitive import credentials, personal
-from cortex.base.sensitive.match import redact
+from cortex.base.sensitive.match import find_exhaustively, redact
 
 # A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
 REPEATED_SECRETS_MAX = 100
@@ -46,7 +46,7 @@ class SessionSecrets:
         kinds = {**self._known, **self.kinds}
         for secret in sorted(kinds, key=len, reverse=True):
             text = text.replace(secret, f"[{kinds[secret]} removed]")
-        return text
+        return redact(text, credentials.find(text)) if kinds else text  # the notes may uncover another secret
 
 
 def is_distinctive(secret: str) -> bool:
@@ -55,8 +55,7 @@ def is_distinctive(secret: str) -> bool:
 
 
 def remove_sensitive(text: str) -> str:
-    text = redact(text, credentials.find(text))
-    return redact(text, personal.find(text))
+    return redact(text, find_exhaustively(text, lambda rest: credentials.find(rest) or personal.find(rest)))
 
 
 def shorten(text: str, max_chars: int) -> str:

@@ -67,4 +67,5 @@ def _replace_in_text(text: str, field: str) -> str:
     ]
     if secrets and secrets[0].start == 0 and text.startswith('"', secrets[0].end):
         secrets = [secrets[0]._replace(end=len(text))]  # the quote is part of the secret
-    return redact(text, tuple(secrets))
+    text = redact(text, tuple(secrets))
+    return redact(text, credentials.find_recognisable(text))  # the closing quote hides a password that ends a command
