@@ -13,7 +13,7 @@ from collections.abc import Iterator
 
 from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.sensitive.match import Match, find_exhaustively, is_note, remove_overlaps
+from cortex.base.sensitive.match import Match, find_exhaustively, is_note
 from cortex.base.sensitive.password_words import TOPIC_WORDS
 from cortex.base.sensitive.token_formats import get_token_pattern, identify_token
 
@@ -133,20 +133,15 @@ def mentions_credential(text: str) -> bool:
 
 def find(text: str) -> tuple[Match, ...]:
     """Return the credentials in a text, in order and without overlaps. Any random string counts as one."""
-    return find_exhaustively(text, _scan)
+    return find_exhaustively(text, _list_matches)
 
 
 def find_recognisable(text: str) -> tuple[Match, ...]:
     """Like `find`, but only for credentials that their format or label identifies. Random ids and page tokens pass."""
-    return find_exhaustively(text, _scan_for_recognisable)
+    return find_exhaustively(text, _list_recognisable)
 
 
-def _scan(text: str) -> tuple[Match, ...]:
-    matches = _list_matches(text, skips_ids=False)
-    return remove_overlaps(matches) if matches else ()
-
-
-def _scan_for_recognisable(text: str) -> tuple[Match, ...]:
+def _list_recognisable(text: str) -> list[Match]:
     matches = _list_matches(text, skips_ids=True)
     has_aws_key = any(match.kind == "AWS access key" for match in matches)
 
@@ -155,10 +150,10 @@ def _scan_for_recognisable(text: str) -> tuple[Match, ...]:
             return True
         return has_aws_key and match.end - match.start == _AWS_SECRET_CHARS  # the secret half has no format
 
-    return remove_overlaps(list(filter(is_recognisable, matches)))
+    return list(filter(is_recognisable, matches))
 
 
-def _list_matches(text: str, *, skips_ids: bool) -> list[Match]:
+def _list_matches(text: str, *, skips_ids: bool = False) -> list[Match]:
     matches: list[Match] = []
     if _LONG_RUN in text.encode("ascii", "replace").translate(_MASK_WORDS):
         for word in _LONG_WORD().finditer(text):

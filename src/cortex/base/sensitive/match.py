@@ -1,7 +1,7 @@
 """The kind and position of sensitive data in a text. A match never contains the data itself."""
 
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import NamedTuple
 
@@ -34,12 +34,9 @@ def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:
     return tuple(disjoint)
 
 
-def find_exhaustively(text: str, find: Callable[[str], tuple[Match, ...]]) -> tuple[Match, ...]:
-    """Return the matches of `find`, and those that it finds only once the others are redacted.
-
-    A value is judged by its neighbours, and redaction changes them.
-    """
-    matches = find(text)
+def find_exhaustively(text: str, find: Callable[[str], Sequence[Match]]) -> tuple[Match, ...]:
+    """Return the matches of `find`, and those that show only once their neighbours are redacted."""
+    matches = remove_overlaps(list(find(text)))
     for _ in range(_SCANS_MAX):
         if not matches or not (later := find(redact(text, matches))):
             return matches
@@ -47,7 +44,7 @@ def find_exhaustively(text: str, find: Callable[[str], tuple[Match, ...]]) -> tu
     return (matches[0]._replace(end=len(text)),)
 
 
-def _locate_in_original(later: tuple[Match, ...], redacted: tuple[Match, ...]) -> Iterator[Match]:
+def _locate_in_original(later: Sequence[Match], redacted: tuple[Match, ...]) -> Iterator[Match]:
     """Move matches from a redacted text to the original. A position within a note moves into the note's match."""
     shifts = [0, *accumulate(match.end - match.start - len(_write_note(match)) for match in redacted)]
     note_starts = [match.start - shift for match, shift in zip(redacted, shifts, strict=False)]
