@@ -36,7 +36,7 @@ FAILURES = {
     "outage of a filter": (fail(503, "The content filter is unavailable"), "outage"),
     "openrouter outage": (fail(200, "Provider returned error", code=502), "outage"),
     "request timeout": (fail(408), "outage"),
-    "dropped connection": (RawResponse(200, {}, {"content-length": "999"}), "outage"),
+    "dropped connection": (RawResponse(200, {}, {"content-length": "999"}), "dropped"),
     "ollama model": (fail(404, 'model "small" not found, try pulling it first'), "unknown_model"),
     "azure model": (fail(404, code="DeploymentNotFound"), "unknown_model"),
     "mistral model": (RawResponse(400, {"message": "Invalid model: zebra"}), "unknown_model"),
@@ -68,7 +68,7 @@ def test_failure_has_its_cause_and_is_retried_only_if_temporary(name):
 
     assert failure.value.cause == cause
     assert "zebra" not in str(failure.value)
-    assert len(server.requests) == (3 if cause in {"rate_limit", "outage"} else 1)
+    assert len(server.requests) == (3 if cause in {"rate_limit", "outage", "dropped"} else 1)
 
 
 @pytest.mark.parametrize("pause", ["0", "0.01", "Wed, 21 Oct 2015 07:28:00 GMT"])

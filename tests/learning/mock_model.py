@@ -30,7 +30,8 @@ class RawResponse:
     headers: dict[str, str] = field(default_factory=dict)
 
 
-Reply = str | CutOff | RawResponse
+# None closes the connection without a response.
+Reply = str | CutOff | RawResponse | None
 
 
 @dataclass
@@ -130,6 +131,8 @@ def serve_replies(reply: Reply | Callable[[str], Reply] = "{}") -> Iterator[Mock
             model.requests.append(request)
             model.headers.append({name.lower(): value for name, value in self.headers.items()})
             response = model.reply(read_prompt(request)) if callable(model.reply) else model.reply
+            if response is None:
+                return
             if isinstance(response, str):
                 response = RawResponse(200, api(response, is_cut_off=False))
             elif isinstance(response, CutOff):

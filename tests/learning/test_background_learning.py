@@ -20,7 +20,7 @@ from cortex.learning import background
 from cortex.memory.learned import queue
 from cortex.ops.erasure import commands
 from earlier_releases import use_release
-from postgres_servers import SIGNING_KEY, wait_until
+from postgres_servers import SIGNING_KEY, needs_postgres, run_sql, wait_until
 from user_stores import list_stored
 
 PAUSE = 300
@@ -299,6 +299,155 @@ def test_an_outage_is_not_charged(chat):
 
     assert chat.read_status().users_failing == 1
     assert chat.read_status().tokens == 0
+
+
+def add_long_backlog(chat, users):
+    for number in range(users):
+        chat.say(f"user{number}", *["kite " + "and a long tail " * 100] * 20)
+
+
+def test_an_hour_of_dropped_connections_costs_under_a_tenth_of_the_limit(chat):
+    add_long_backlog(chat, 10)
+    with serve_replies(None) as mock:
+        settings = structs.replace(chat.settings, learn_url=mock.url, learn_model="mock")
+        model = background_learning.choose_model(settings, None)
+        for _ in range(13):
+            chat.learn(model=model)
+
+    assert 0 < chat.read_status().tokens == sum(map(token_count.count, mock.prompts)) < 100_000
+    chat.reply = lambda _: '{"facts": []}'
+    chat.learn(after=2 * HOUR)
+    assert chat.read_status().users_waiting == 0
+
+
+def test_a_function_with_a_bug_leaves_most_of_the_limit(chat):
+    add_long_backlog(chat, 10)
+    chat.reply = lambda _: 1 / 0
+
+    for _ in range(47):
+        chat.learn(after=HOUR // 2)
+
+    assert 0 < chat.read_status().tokens < 333_000
+
+
+def test_users_who_always_fail_do_not_delay_the_others(chat):
+    add_long_backlog(chat, 3)
+    chat.reply = fail_for("kite")
+    for _ in range(8):
+        chat.learn(after=HOUR // 2)
+
+    for number in range(12):
+        chat.say(f"new{number}", "canoe")
+        assert ["canoe"] in chat.learn()
+
+
+def test_requests_in_flight_are_limited_for_all_processes(chat):
+    for number in range(8):
+        chat.say(f"user{number}", "kite")
+    chat.wait(PAUSE + 1)
+    run = asyncio.run(background_learning._find_site(chat.memory._lifetime.app)).queue._run
+
+    turns = [asyncio.run(queue.LearningQueue(run, chat.settings).claim_turn()) for _ in range(8)]
+
+    assert len(list(filter(None, turns))) == 5
+
+
+def test_a_host_with_a_wrong_clock_does_not_stop_the_others(chat):
+    chat.say("ana", "kite")
+    chat.reply = fail_for("kite")
+    chat.learn(after=365 * DAY)
+    chat.wait(-365 * DAY)
+    chat.say("ben", "canoe")
+
+    assert chat.learn() == [["canoe"]]
+
+
+class Host:
+    """A learner on the store's own queue, which rests. `statements` has the time of each of the queue's statements."""
+
+    def __init__(self, chat, url):
+        self.chat = chat
+        self.url = url
+        self.statements = []
+        site = asyncio.run(background_learning._find_site(chat.memory._lifetime.app))
+        run = site.queue._run
+        site.queue._run = lambda *arguments: self.statements.append(times.now()) or run(*arguments)
+        model = background_learning.choose_model(chat.settings, chat._ask)
+        self._learner = background.BackgroundLearner(partial(asyncio.sleep, 0, site), model, chat.settings)
+
+    def run(self, minutes):
+        """Let time pass, and return the number of minutes in which the database was used."""
+        self.statements.clear()
+        for _ in range(minutes):
+            self.chat.wait(60)
+            while asyncio.run(self._learner._learn_next()):
+                pass
+            asyncio.run(self._learner._publish_metrics())
+        return len({moment[:16] for moment in self.statements})
+
+
+@pytest.fixture
+def host(postgres, tmp_path, open_chat):
+    url = postgres.create_database()
+    with open_host(url, tmp_path) as memory:
+        yield Host(open_chat(memory), url)
+
+
+@needs_postgres
+def test_an_idle_learner_uses_postgres_once_an_hour(host):
+    host.run(minutes=10)
+
+    assert host.run(minutes=180) == 3
+
+
+@needs_postgres
+def test_a_resting_learner_reads_its_own_messages_on_time_after_a_suspension(host):
+    host.run(minutes=10)
+    host.chat.say("ana", "kite")
+    host.run(minutes=4)
+    others = "datname = current_database() AND pid <> pg_backend_pid() AND usename = current_user"
+    run_sql(host.url, f"SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE {others}")
+
+    host.run(minutes=2)
+
+    assert host.chat.list_learned("ana") == ["kite"]
+    assert host.run(minutes=30) == 0
+
+
+@needs_postgres
+def test_a_resting_learner_finds_another_hosts_messages_within_an_hour(host, tmp_path):
+    host.run(minutes=10)
+    with open_host(host.url, tmp_path) as other:
+        other.for_user("ana").add("I own kite")
+
+    host.run(minutes=51)
+
+    assert host.chat.list_learned("ana") == ["kite"]
+
+
+@needs_postgres
+def test_a_learner_rests_until_a_failed_user_is_due(host):
+    host.chat.say("ana", "kite")
+    host.chat.reply = fail_for("kite")
+    host.run(minutes=24)
+    host.chat.reply = read_items
+
+    assert host.run(minutes=20) <= 2
+    assert host.chat.list_learned("ana") == ["kite"]
+
+
+@needs_postgres
+def test_a_learner_rests_until_the_next_day_once_the_limit_is_nearly_spent(host):
+    host.run(minutes=1)
+    run_sql(host.url, "UPDATE cortex.learn_day SET tokens = 995000 WHERE day <> ''")
+    add_long_backlog(host.chat, 5)
+    host.chat.reply = lambda _: '{"facts": []}'
+    host.run(minutes=10)
+
+    assert host.run(minutes=120) == 2
+    host.chat.wait(DAY)
+    host.run(minutes=1)
+    assert host.chat.read_status().users_waiting == 0
 
 
 def test_a_reply_that_is_stored_during_an_erasure_is_erased_too(tmp_path, monkeypatch):

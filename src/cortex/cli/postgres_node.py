@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import socket
+import time
 from collections.abc import Callable
 from contextlib import closing
 
@@ -115,4 +116,5 @@ async def _sweep_responses(store: PostgresStore) -> None:
                 after = await asyncio.to_thread(saved_responses.delete_expired, store.connections, after)
         except CortexError as error:
             _log.warning("cannot delete the expired responses: %s", error.message)
-        await asyncio.sleep(RESPONSE_SWEEP_SECONDS)
+        # On the hour, like the learner's check, so that a serverless database wakes once for all servers.
+        await asyncio.sleep(RESPONSE_SWEEP_SECONDS - time.time() % RESPONSE_SWEEP_SECONDS)

@@ -29,7 +29,8 @@ def choose_model(settings: Settings, function: Callable[[str], Any] | None) -> A
             "cannot learn in the background on a server's client or on a device",
             "set serve.learn on the server or hub, or call `for_user(id).learn`",
         )
-    return choose_application_model(settings, function).ask
+    # A dropped request may be billed, so only another turn, which is charged, repeats it.
+    return choose_application_model(settings, function, repeats_drops=False).ask
 
 
 @contextmanager

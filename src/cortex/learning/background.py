@@ -19,7 +19,7 @@ from cortex.settings import Settings
 
 # One process waits for at most this many replies at once.
 TURNS_MAX = 4
-# An idle process looks at the queue this often, or as often as a pause is long.
+# An idle process asks the queue for a turn this often, or as often as a pause is long.
 POLL_SECONDS = 15
 # Each failure doubles the time until that user's next turn, and until the next turn of anyone in its slot.
 USER_REST_SECONDS_MAX = 3_600
@@ -51,6 +51,8 @@ class BackgroundLearner:
     find_site: Callable[[], Awaitable[LearningSite | None]]
     ask: Ask
     settings: Settings
+    # The queue's counter of checks when the metrics were last read.
+    _published_checks: int = 0
 
     async def run(self) -> None:
         slots = [self._repeat(self._learn_next) for _ in range(TURNS_MAX)]
@@ -75,6 +77,9 @@ class BackgroundLearner:
 
     async def _publish_metrics(self) -> None:
         site = await self.find_site()
+        if site and site.queue.is_resting and site.queue.checks == self._published_checks:
+            return
+        self._published_checks = site.queue.checks if site else 0
         status = await site.queue.read_status() if site else None
         metrics.LEARNING_USERS.labels("waiting").set(status.users_waiting if status else 0)
         metrics.LEARNING_USERS.labels("failing").set(status.users_failing if status else 0)
@@ -118,6 +123,8 @@ class BackgroundLearner:
         if model.lacks_tokens:
             rest = USER_REST_SECONDS_MAX
         await site.queue.end_turn(turn, tokens=model.tokens, has_unread=has_unread, rest_seconds=rest)
+        if model.lacks_tokens:  # trying every waiting user would keep the database awake until the next day
+            site.queue.rest()
         return not (has_failed or model.lacks_tokens)
 
 
@@ -145,7 +152,7 @@ class _MeteredModel:
         except TimeoutError:
             raise make_timeout_error("the model", seconds) from None
         except ProviderError as error:
-            if not error.may_be_billed:
+            if error.http_status or not error.may_be_billed:
                 await self.queue.charge(self.turn, -tokens)
                 self.tokens -= tokens
             raise

@@ -85,7 +85,7 @@ class PostgresStore:
             self.connections = cleanup.enter_context(closing(Connections(settings.postgres_url)))
             with translate_errors(), closing(self.connections.connect()) as connection:
                 info = schema.prepare_schema(connection, signing.compute_public_key(seed))
-            self.learning = LearningQueue(self._run_queue_statement, settings)
+            self.learning = LearningQueue(self._run_queue_statement, settings, may_rest=True)
             self.vectors = StoredVectors(self.connections, info, self.embedder)
             self.transactions = UserTransactions(self.connections, info.id, seed)
             cleanup.callback(self.transactions.copies.close)
@@ -138,6 +138,8 @@ class PostgresStore:
             result = error.kind
             raise
         finally:
+            if operation.effect != "read":
+                self.learning.wake()
             metrics.OPERATIONS.labels(operation.name, caller.face, result).inc()
 
     async def run_blocking(self, work: Callable[[], Awaitable[T]], threads: ThreadPool | None = None) -> T:

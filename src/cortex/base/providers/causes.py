@@ -19,6 +19,7 @@ Cause = Literal[
     "rate_limit",
     "outage",
     "unreachable",
+    "dropped",
     "timeout",
     "unknown_model",
     "wrong_url",
@@ -29,6 +30,8 @@ Cause = Literal[
     "bad_response",
     "unknown",
 ]
+# The texts in the request are at fault, so a part of them may be accepted.
+REFUSALS = frozenset({"content_refused", "too_large"})
 
 _FAULTS: dict[Cause, str] = {
     "bad_key": "rejected the credentials",
@@ -37,6 +40,7 @@ _FAULTS: dict[Cause, str] = {
     "rate_limit": "has reached a rate limit or usage limit",
     "outage": "is overloaded or has an outage",
     "unreachable": "cannot be reached",
+    "dropped": "dropped the connection",
     "timeout": "did not reply in time",
     "unknown_model": "does not know the requested model",
     "wrong_url": "has no such API at this URL",
@@ -52,6 +56,7 @@ _HINTS: dict[Cause, str] = {
     "no_credit": "add credit, or raise the spending limit",
     "rate_limit": "try again later",
     "outage": "try again later",
+    "dropped": "try again later",
     "unreachable": "check that the server is running, and check its URL, its certificate and any proxy",
     "redirect": "use the new URL: the API key is never sent through a redirect",
     "content_refused": "relax the provider's content filter, or use another model",
@@ -130,20 +135,20 @@ _RETRY_MS = 5_000
 
 
 class ProviderError(Unavailable):
-    """A failed request. `pause_seconds` is the pause that the provider asked for."""
+    """A failed request. `pause_seconds` is the pause that the provider asked for, and `http_status` its status."""
 
     cause: Cause = "unknown"
+    http_status: int | None = None
     pause_seconds: float | None = None
 
     @property
     def is_refusal(self) -> bool:
-        """Whether the texts in the request are at fault, so that a part of them may be accepted."""
-        return self.cause in {"content_refused", "too_large"}
+        return self.cause in REFUSALS
 
     @property
     def may_be_billed(self) -> bool:
         """Whether a model may have read the request."""
-        return self.is_refusal or self.cause in {"timeout", "bad_response"}
+        return self.is_refusal or self.cause in {"dropped", "timeout", "bad_response"}
 
 
 class ProviderLabel(NamedTuple):
@@ -152,7 +157,9 @@ class ProviderLabel(NamedTuple):
     name: str
     hints: Mapping[Cause, str]
 
-    def make_error(self, cause: Cause, detail: str = "", pause_seconds: float | None = None) -> ProviderError:
+    def make_error(
+        self, cause: Cause, detail: str = "", pause_seconds: float | None = None, *, status: int | None = None
+    ) -> ProviderError:
         message = f"{self.name} {_FAULTS[cause]}"
         if detail:
             message += f" ({detail})"
@@ -160,8 +167,9 @@ class ProviderLabel(NamedTuple):
             message += f", and asks for a pause of {math.ceil(pause_seconds)} s"
         error = ProviderError(message, self.hints.get(cause) or _HINTS.get(cause) or self.hints.get("unknown", ""))
         error.cause = cause
+        error.http_status = status
         error.pause_seconds = pause_seconds
-        if cause in {"rate_limit", "outage", "unreachable", "timeout"}:
+        if cause in {"rate_limit", "outage", "unreachable", "dropped", "timeout"}:
             error.retry_after_ms = math.ceil(1000 * (pause_seconds or 0)) or _RETRY_MS
         return error
 

@@ -105,7 +105,7 @@ class ProviderClient:
             case HttpFailure(kind="slow"):
                 raise self._label.make_error("timeout")
             case HttpFailure(was_dropped=True):
-                raise self._label.make_error("outage", "the connection was dropped")
+                raise self._label.make_error("dropped")
             case HttpFailure():
                 raise self._label.make_error("unreachable", response.why)
         if status := _find_failure_status(response):
@@ -120,11 +120,11 @@ class ProviderClient:
         if pause is None and (delay := _RETRY_DELAY.search(body)):
             pause = float(delay[1])
         if pause is None or cause not in {"rate_limit", "outage"}:
-            return self._label.make_error(cause, detail)
+            return self._label.make_error(cause, detail, status=status)
         pause = min(pause, PROVIDER_PAUSE_SECONDS_MAX)
         self._not_before = max(self._not_before, time.monotonic() + pause)
         self._pause_cause = cause
-        return self._label.make_error(cause, detail, pause)
+        return self._label.make_error(cause, detail, pause, status=status)
 
 
 def _find_failure_status(response: HttpReply) -> int | None:

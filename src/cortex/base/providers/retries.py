@@ -15,10 +15,12 @@ class RetryPolicy(NamedTuple):
     attempts: int
     first_pause_seconds: float
     pause_seconds_max: float
+    repeats_drops: bool = True
 
     def choose_pause(self, error: ProviderError, attempt: int) -> float | None:
         """Return the seconds to wait after a failed attempt, counted from 1, or None to give up."""
-        if attempt >= self.attempts or error.cause not in {"rate_limit", "outage"}:
+        is_temporary = error.cause in {"rate_limit", "outage"} or (self.repeats_drops and error.cause == "dropped")
+        if attempt >= self.attempts or not is_temporary:
             return None
         if error.pause_seconds is None:
             return min(self.first_pause_seconds * 2.0 ** (attempt - 1), self.pause_seconds_max)

@@ -70,7 +70,9 @@ def describe_endpoint(url: str) -> str:
 class EndpointModel:
     """`url` is the API's base URL, or that of its chat route."""
 
-    def __init__(self, url: str, model: str, key: str | None, timeout_seconds: float) -> None:
+    def __init__(
+        self, url: str, model: str, key: str | None, timeout_seconds: float, repeats_drops: bool = True
+    ) -> None:
         self.recipient = describe_endpoint(url)
         self.route = ModelRoute(self.recipient, "API key" if key else "no API key", model)
         self._label = ProviderLabel(f"the model at {http_post.parse_host(url)}", _HINTS)
@@ -81,7 +83,7 @@ class EndpointModel:
             key,
             self._label,
             max_bytes=failures.OUTPUT_BYTES_MAX,
-            retries=failures.RETRIES,
+            retries=failures.RETRIES._replace(repeats_drops=repeats_drops),
             optional={"response_format": {"type": "json_object"}},  # the prompt asks for JSON too
         )
 

@@ -20,7 +20,7 @@ _DECLINED = re.compile(r"[^{]{0,60}\bI(.m| am)? (can.?t|cannot|won.t|unable to) 
 
 
 def identify_reported_cause(message: str) -> Cause:
-    """Return the cause of a failure that a client or an SDK reports only as text."""
+    """Return the cause of a failure that a client reports only as text."""
     status = _HTTP_STATUS.search(message)
     return identify_cause(int(status[1]) if status else None, message)
 

@@ -1,13 +1,29 @@
 """A model that the calling program provides as a function."""
 
+import errno
 import inspect
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from anyio import to_thread
 
-from cortex.base.providers.causes import ProviderLabel
+from cortex.base.providers.causes import REFUSALS, Cause, ProviderLabel, identify_cause
 from cortex.errors import Invalid, Unavailable
-from cortex.learning.models.failures import identify_reported_cause, require_text
+from cortex.learning.models.failures import require_text
+
+_HINT = "catch the exception inside the function to see its details"
+# The exception classes of Python, httpx, urllib3 and aiohttp, on which SDKs are built. They may not be installed.
+_NETWORK_ERRORS: dict[Cause, set[str]] = {
+    "unreachable": {
+        *("ConnectionRefusedError", "gaierror", "SSLCertVerificationError", "ConnectError", "ConnectTimeout"),
+        *("ConnectTimeoutError", "ClientConnectorError", "ConnectionTimeoutError"),
+    },
+    "timeout": {"TimeoutError", "ReadTimeout"},
+    "dropped": {
+        *("ConnectionResetError", "ReadError", "WriteError", "RemoteProtocolError"),
+        *("ServerDisconnectedError", "ClientPayloadError"),
+    },
+}
 
 
 class FunctionModel:
@@ -27,9 +43,57 @@ class FunctionModel:
             if inspect.isawaitable(reply):
                 reply = await reply
         except Exception as error:
-            hint = "catch the exception inside the function to see its details"
-            if (cause := identify_reported_cause(str(error))) != "unknown":
-                label = ProviderLabel("the model", {"unknown": hint})
-                raise label.make_error(cause, f"the model function raised {type(error).__name__}") from error
-            raise Unavailable(f"the model function raised {type(error).__name__}", hint) from error
+            raise _explain_failure(error) from error
         return require_text("the model function", reply)
+
+
+def _explain_failure(error: Exception) -> Unavailable:
+    """Read the HTTP status or the network error among an exception's causes."""
+    label = ProviderLabel("the model", {"unknown": _HINT})
+    detail = f"the model function raised {type(error).__name__}"
+    chain = _list_causes(error)
+    network_cause = next(filter(None, map(_identify_network_error, chain)), None)
+    for link in chain:
+        if status := _read_status(link):
+            cause = identify_cause(status, _read_body(link))
+            if cause in REFUSALS or network_cause is None:  # LiteLLM makes up a status for a network error
+                return label.make_error(cause, detail, status=status)
+    if network_cause:
+        return label.make_error(network_cause, detail)
+    if (cause := identify_cause(None, str(error))) in REFUSALS:  # a model in this process has no status
+        return label.make_error(cause, detail)
+    return Unavailable(detail, _HINT)
+
+
+def _list_causes(error: BaseException) -> list[BaseException]:
+    """List an exception and its causes, outermost first. httpx hides the first cause with `from None`."""
+    chain = [error]
+    for link in chain:
+        members = link.exceptions if isinstance(link, BaseExceptionGroup) else ()
+        chain += [cause for cause in (*members, link.__cause__ or link.__context__) if cause and cause not in chain]
+    return chain
+
+
+def _identify_network_error(error: BaseException) -> Cause | None:
+    if isinstance(error, OSError) and error.errno in {errno.ENETUNREACH, errno.EHOSTUNREACH}:
+        return "unreachable"
+    classes = {kind.__name__ for kind in type(error).__mro__}
+    return next((cause for cause, names in _NETWORK_ERRORS.items() if names & classes), None)
+
+
+def _read_status(error: BaseException) -> int | None:
+    response = getattr(error, "response", None)
+    if isinstance(response, dict):  # boto3
+        status = response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+    else:
+        status = getattr(response, "status_code", None)
+    own = (getattr(error, name, None) for name in ("status_code", "status", "code"))
+    return next((value for value in (*own, status) if isinstance(value, int) and 300 <= value < 600), None)
+
+
+def _read_body(error: BaseException) -> str:
+    with suppress(AttributeError, RuntimeError):  # there is no response, or it is an unread stream
+        body = error.response.text  # type: ignore[attr-defined]
+        if body and isinstance(body, str):
+            return body
+    return str(error)

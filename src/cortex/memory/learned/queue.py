@@ -3,6 +3,7 @@
 The same SQL runs on SQLite and PostgreSQL. Each statement is atomic and names one row, so none needs a transaction.
 """
 
+import math
 import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, TypeAlias
@@ -14,12 +15,22 @@ from cortex.settings import Settings
 
 # Another process takes over a user this long after the last renewal of the lease.
 LEASE_SECONDS = 30
-# A user who never pauses gets a turn after this many times the length of a pause.
+# A user who never pauses gets a turn after this many times the length of a pause. A queue rests as long at most.
 PAUSES_MAX = 12
 # Hardly any request is smaller.
 _REQUEST_TOKENS_MIN = 1_000
+_HOUR_SECONDS = 3_600
 _DAY_SECONDS = 86_400
 _STATUS_DAYS = 7
+
+# The tokens of a failed turn become a debt of time, which all processes share. A whole daily limit would take this long
+# to pay off, but one turn adds an hour at most.
+_DEBT_SECONDS_PER_LIMIT = 4 * _DAY_SECONDS
+# A turn begins only up to this debt, and counts as a failed request of the largest size until it ends.
+_DEBT_SECONDS_MAX = 4 * _HOUR_SECONDS
+_TURN_TOKENS = 10_000
+# Users who have failed twice in a row stop one turn's debt earlier, so they cannot block the others.
+_REPEATED_DEBT_SECONDS_MAX = _DEBT_SECONDS_MAX - _HOUR_SECONDS
 
 Rows: TypeAlias = list[tuple[Any, ...]]
 # Runs a statement with `:name` parameters, in which `@` stands for the schema.
@@ -29,10 +40,18 @@ _BEGIN_DAY = """
 INSERT INTO @learn_day (day, daily_tokens) VALUES (:day, :limit)
 ON CONFLICT (day) DO UPDATE SET daily_tokens = :limit RETURNING tokens, daily_tokens"""
 # Nobody may spend more than is left for the others, and those who have not written lately leave half of the limit.
-_FIND_DUE = """
-SELECT project FROM @learn_user WHERE {waiting} AND turn_at <= :now AND sent_on >= :oldest_day
-AND (message_at <= :paused_at OR queued_at <= :overdue_at) AND (day <> :day OR tokens < :left)
-ORDER BY sent_on DESC, turn_at LIMIT 1"""
+_ELIGIBLE = """FROM @learn_user WHERE {waiting} AND sent_on >= :oldest_day AND (day <> :day OR tokens < :left)
+AND (:may_repeat OR failures < 2)"""
+_FIND_DUE = f"""
+SELECT project, failures >= 2 {_ELIGIBLE} AND turn_at <= :now
+AND (message_at <= :paused_at OR queued_at <= :overdue_at) ORDER BY sent_on DESC, turn_at LIMIT 1"""
+_FIND_NEXT = f"SELECT turn_at {_ELIGIBLE} ORDER BY turn_at LIMIT 1"
+# The row without a day has the end of the debt in `tokens`, as Unix time. An end over a day away is a wrong clock's.
+_DEBT = "CASE WHEN learn_day.tokens - :now BETWEEN 0 AND 86400 THEN learn_day.tokens - :now ELSE 0 END"
+_READ_DEBT = f"SELECT {_DEBT} FROM @learn_day WHERE day = ''"
+_ADD_DEBT = f"""
+INSERT INTO @learn_day (day, tokens, daily_tokens) VALUES ('', :end, 0)
+ON CONFLICT (day) DO UPDATE SET tokens = {_DEBT} + :end WHERE {_DEBT} <= :debt_max RETURNING 1"""
 _CLAIM = """
 UPDATE @learn_user SET holder = :holder, turn_at = :until, tokens = CASE WHEN day = :day THEN tokens ELSE 0 END,
 day = :day WHERE project = :project AND turn_at <= :now RETURNING messages, failures"""
@@ -59,33 +78,64 @@ class LearningTurn(NamedTuple):
 
 
 class LearningQueue:
-    """The waiting users of the applications in `learn.prefixes`."""
+    """The waiting users of the applications in `learn.prefixes`.
 
-    def __init__(self, run: RunSql, settings: Settings) -> None:
+    A queue that `may_rest` sends no statement until a user can be due, so that a serverless database can suspend. Its
+    owner calls `wake` after each write.
+    """
+
+    def __init__(self, run: RunSql, settings: Settings, *, may_rest: bool = False) -> None:
         self._run = run
         self._settings = settings
         self._limit = settings.learn_daily_tokens
         # A prefix has no quotes, and 36 characters follow it.
         prefixes = "', '".join(settings.learn_prefixes)
         self._waiting = f"queued_at IS NOT NULL AND substr(project, 1, length(project) - 36) IN ('{prefixes}')"
+        self._may_rest = may_rest
+        self._rests_until = ""
+        self._wakes = 0
+        self.checks = 0
+
+    @property
+    def is_resting(self) -> bool:
+        return self._may_rest and times.now() < self._rests_until
+
+    def wake(self) -> None:
+        self._wakes += 1
+        self._rests_until = ""
+
+    def rest(self, *ends: str) -> None:
+        """Rest until the first of these times or the next check, for which all processes wake the database at once."""
+        seconds = self._settings.learn_pause_seconds * PAUSES_MAX
+        self._rests_until = min([*ends, _from_now(seconds - _read_unix_time() % seconds)])
 
     async def claim_turn(self) -> LearningTurn | None:
         """Lease the next user who is due. Those who wrote last come first, and take turns."""
+        if self.is_resting:
+            return None
+        self.checks += 1
+        wakes = self._wakes
         now = times.now()
         pause = self._settings.learn_pause_seconds
         left = await self._count_tokens_left(now[:10])
+        debt = sum(seconds for (seconds,) in await self._run(_READ_DEBT, {"now": _read_unix_time()}))
+        ends = [_from_now(debt - most) for most in (_DEBT_SECONDS_MAX, _REPEATED_DEBT_SECONDS_MAX) if debt > most]
         due = {
             "now": now,
             "day": now[:10],
             "left": left,
+            "may_repeat": debt <= _REPEATED_DEBT_SECONDS_MAX,
             "oldest_day": "" if left > self._limit // 2 else times.add_seconds(now, seconds=-_DAY_SECONDS)[:10],
             "paused_at": times.add_seconds(now, seconds=-pause),
             "overdue_at": times.add_seconds(now, seconds=-pause * PAUSES_MAX),
         }
-        while left >= _REQUEST_TOKENS_MIN and (users := await self._run(_FIND_DUE.format(waiting=self._waiting), due)):
-            lease = {"project": users[0][0], "holder": secrets.token_hex(8), "day": now[:10]}
-            for messages, failures in await self._run(_CLAIM, lease | {"now": now, "until": _from_now(LEASE_SECONDS)}):
-                return LearningTurn(**lease, messages=messages, failures=failures)
+        if left >= _REQUEST_TOKENS_MIN and debt <= _DEBT_SECONDS_MAX:
+            if turn := await self._lease_user(due):
+                return turn
+            if self._may_rest:
+                ends += [end for (end,) in await self._run(_FIND_NEXT.format(waiting=self._waiting), due)]
+        if wakes == self._wakes:  # otherwise a message may have arrived after the queries
+            self.rest(*ends)
         return None
 
     async def renew_lease(self, turn: LearningTurn) -> None:
@@ -95,6 +145,8 @@ class LearningQueue:
         """Release the user, who stays in the queue if they have unread messages or have written during the turn."""
         ending = {"tokens": tokens, "has_unread": has_unread, "until": _from_now(rest_seconds)}
         await self._run(_RELEASE, turn._asdict() | ending)
+        await self._add_debt(self._price(tokens if turn.failures else 0) - self._price(_TURN_TOKENS))
+        self.wake()
 
     async def charge(self, turn: LearningTurn, tokens: int) -> bool:
         """Add to the day's tokens, unless that would exceed the limit. A negative number is a refund."""
@@ -110,6 +162,26 @@ class LearningQueue:
             (waiting,) = await self._run(_COUNT_WAITING.format(waiting=self._waiting), {})
             return MessageLearning(*waiting, *day)
         return None
+
+    async def _lease_user(self, due: dict[str, Any]) -> LearningTurn | None:
+        while users := await self._run(_FIND_DUE.format(waiting=self._waiting), due):
+            ((project, is_repeated),) = users
+            debt_max = _REPEATED_DEBT_SECONDS_MAX if is_repeated else _DEBT_SECONDS_MAX
+            if not await self._add_debt(self._price(_TURN_TOKENS), debt_max):
+                break
+            lease = {"project": project, "holder": secrets.token_hex(8), "day": due["day"]}
+            for row in await self._run(_CLAIM, lease | {"now": due["now"], "until": _from_now(LEASE_SECONDS)}):
+                return LearningTurn(**lease, messages=row[0], failures=row[1])
+            await self._add_debt(-self._price(_TURN_TOKENS))
+        return None
+
+    async def _add_debt(self, seconds: int, debt_max: int = _DAY_SECONDS) -> bool:
+        now = _read_unix_time()
+        return bool(await self._run(_ADD_DEBT, {"now": now, "end": now + seconds, "debt_max": debt_max}))
+
+    def _price(self, tokens: int) -> int:
+        """Return the seconds of debt for a failed turn."""
+        return min(_HOUR_SECONDS, math.ceil(_DEBT_SECONDS_PER_LIMIT * tokens / self._limit))
 
     async def _count_tokens_left(self, day: str) -> int:
         rows = await self._run("SELECT tokens, daily_tokens FROM @learn_day WHERE day = :day", {"day": day})
@@ -130,3 +202,7 @@ def open_queue(database: Database, settings: Settings) -> LearningQueue:
 
 def _from_now(seconds: float) -> str:
     return times.add_seconds(times.now(), seconds=seconds)
+
+
+def _read_unix_time() -> int:
+    return times.to_micros(times.now()) // 1_000_000

@@ -91,7 +91,7 @@ class MessageLearning(Result, frozen=True):
     def advise(self, now: str) -> str:
         """Say what to do about failures or an old backlog, if there are any."""
         if self.users_failing:
-            return "fix the cause, which the log also names; each user is tried again within an hour"
+            return "fix the cause, which the log also names; each user is then tried again within two hours"
         if self.waiting_since and self.waiting_since < times.add_seconds(now, seconds=-_BACKLOG_SECONDS_MAX):
             return "users have waited for over a day: check that a process is learning, or raise learn.daily_tokens"
         return ""
