@@ -439,7 +439,7 @@ def test_a_learner_rests_until_a_failed_user_is_due(host):
 @needs_postgres
 def test_a_learner_rests_until_the_next_day_once_the_limit_is_nearly_spent(host):
     host.run(minutes=1)
-    run_sql(host.url, "UPDATE cortex.learn_day SET tokens = 995000 WHERE day <> ''")
+    run_sql(host.url, "UPDATE cortex.learn_day SET tokens = 995000")
     add_long_backlog(host.chat, 5)
     host.chat.reply = lambda _: '{"facts": []}'
     host.run(minutes=10)

@@ -61,7 +61,8 @@ def test_every_index_of_users_data_starts_with_the_user(open_host, database_url)
     open_host()
     indexes = run_sql(database_url, "SELECT tablename, indexdef FROM pg_indexes WHERE schemaname = 'cortex'")
 
-    shared = {"store", "migration", "api_key", "learn_day", "learn_user"}  # the queue is also ordered across users
+    # The queue is also ordered across users.
+    shared = {"store", "migration", "api_key", "learn_day", "learn_debt", "learn_user"}
     assert {table for table, definition in indexes if "(project" not in definition} == shared
 
 

@@ -188,7 +188,8 @@ def _add_messages(request: _ChatRequest, messages: list[UnreadMessage], *, known
 def _prepare_text(message: Fact) -> str:
     """Return a message without credentials, and on one line, so that it cannot pass for several."""
     text = message.content.removeprefix(f"{(message.meta or {}).get('role')}: ")
-    return quoting.flatten(redact(text, credentials.find_recognisable(text)))
+    line = quoting.flatten(redact(text, credentials.find_recognisable(text)))
+    return redact(line, credentials.find_recognisable(line))  # joining the lines can put a label before a secret
 
 
 def _check_items(request: _ChatRequest, items: list[object], known: list[Fact]) -> list[FactFromMessage]:

@@ -46,12 +46,12 @@ _FIND_DUE = f"""
 SELECT project, failures >= 2 {_ELIGIBLE} AND turn_at <= :now
 AND (message_at <= :paused_at OR queued_at <= :overdue_at) ORDER BY sent_on DESC, turn_at LIMIT 1"""
 _FIND_NEXT = f"SELECT turn_at {_ELIGIBLE} ORDER BY turn_at LIMIT 1"
-# The row without a day has the end of the debt in `tokens`, as Unix time. An end over a day away is a wrong clock's.
-_DEBT = "CASE WHEN learn_day.tokens - :now BETWEEN 0 AND 86400 THEN learn_day.tokens - :now ELSE 0 END"
-_READ_DEBT = f"SELECT {_DEBT} FROM @learn_day WHERE day = ''"
+# An end that is over a day away comes from a wrong clock.
+_DEBT = f"CASE WHEN learn_debt.ends_at - :now BETWEEN 0 AND {_DAY_SECONDS} THEN learn_debt.ends_at - :now ELSE 0 END"
+_READ_DEBT = f"SELECT {_DEBT} FROM @learn_debt"
 _ADD_DEBT = f"""
-INSERT INTO @learn_day (day, tokens, daily_tokens) VALUES ('', :end, 0)
-ON CONFLICT (day) DO UPDATE SET tokens = {_DEBT} + :end WHERE {_DEBT} <= :debt_max RETURNING 1"""
+INSERT INTO @learn_debt (id, ends_at) VALUES (1, :end)
+ON CONFLICT (id) DO UPDATE SET ends_at = {_DEBT} + :end WHERE {_DEBT} <= :debt_max RETURNING 1"""
 _CLAIM = """
 UPDATE @learn_user SET holder = :holder, turn_at = :until, tokens = CASE WHEN day = :day THEN tokens ELSE 0 END,
 day = :day WHERE project = :project AND turn_at <= :now RETURNING messages, failures"""

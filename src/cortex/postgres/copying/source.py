@@ -60,6 +60,7 @@ _OPTIONAL_MIGRATIONS = (
     "0024_checker.sql",
     "0025_restores.sql",
     "0026_roles.sql",
+    "0027_backoff.sql",
 )
 
 
