@@ -58,6 +58,7 @@ class ForgottenText:
         for words in self._distinctive:
             self._lengths[words[:PHRASE_WORDS_MIN]].add(len(words))
         self._first_words = {words[0] for words in self._distinctive}
+        self._filter = text_lines.PhraseFilter(self._distinctive | self._short_texts)
 
     def select_parts(self, is_selected: Callable[[FilePart], bool]) -> "ForgottenText":
         selected = set(filter(is_selected, self._parts))
@@ -68,6 +69,8 @@ class ForgottenText:
 
     def occurs_in(self, text: str) -> bool:
         """Check whether a text contains a distinctive forgotten line, or equals a short forgotten text."""
+        if not self._filter.may_match(text):
+            return False
         words = text_lines.split_words(text)
         return words in self._short_texts or any(
             words[start : start + length] in self._distinctive

@@ -5,7 +5,8 @@ A line is compared by its words and operators, so wrapping, list markers, emphas
 
 import re
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -18,16 +19,20 @@ PHRASE_WORDS_MIN = 3
 # A longer line is recognized in pieces of this length.
 PHRASE_WORDS_MAX = 60
 _DISTINCT_CHARS_MIN = 16
+# With more phrases than this, `PhraseFilter` would be slower than splitting each text.
+_FILTERED_PHRASES_MAX = 5_000
+_ASCII_RUNS = bytes(code if bytes([code]).isalnum() else ord(" ") for code in range(256))
 
 _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
 # These large ranges take milliseconds to compile, so ASCII text avoids them.
 _UNSPACED_CHARACTER = compile_lazily(f"[{_UNSPACED}]")
 _UNSPACED_WORD_CHARS = 1.6
-_WORD_PATTERN = rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
+_WORD_PATTERN = rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]+|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
 _WORD = compile_lazily(_WORD_PATTERN)
-_ASCII_WORD = re.compile(r"(?:[^\W_]|(?<=\d)[.,:](?=\d))+")
+_ASCII_WORD = re.compile(r"[A-Za-z0-9]+(?:(?<=\d)[.,:]\d[A-Za-z0-9]*)*")
 # An operator is a word of its own if an operand follows. "=" and a dash count as punctuation, like a colon.
 _OPERATOR = (
+    r"(?=[<>!+*/%=&|≤≥≠-])"  # spares most characters the alternatives below
     r"(?:[<>!+*/%-]=|(?<=\s)==(?=[\s\d])|(?<=\w)==(?=\w)|&&|(?<= )\|\||[≤≥≠]|<(?=[\s\d$€£]|-\d)"
     # These signs also mark quotations, lists and emphasis, so they need an operand on their left.
     r"|(?:(?<=[\w)\]%*`:])|(?<=[\w)\]%*`:] ))[>+]|\A>(?= ?\d)|(?<=[\w)\]] )[*/%](?=\s)|(?<=\d)\*(?=\d)"
@@ -61,8 +66,46 @@ class Line(NamedTuple):
     cells: tuple[Words, ...]
 
 
+class PhraseFilter:
+    """A quick test by runs of ASCII letters and digits. It never rejects a text that has one of the phrases."""
+
+    def __init__(self, phrases: Collection[Words]) -> None:
+        self._by_longest_run: dict[bytes, list[tuple[frozenset[bytes], bytes]]] = defaultdict(list)
+        self._long_runs: set[bytes] = set()
+        self._passes_all = len(phrases) > _FILTERED_PHRASES_MAX
+        self._passes_other_scripts = False
+        if self._passes_all:
+            return
+        for phrase in map(" ".join, phrases):
+            if runs := _split_ascii_runs(phrase):
+                longest = sorted(runs, key=len)[-PHRASE_WORDS_MIN:]
+                self._long_runs.update(longest)
+                self._by_longest_run[longest[-1]].append((frozenset(longest), b" ".join(runs)))
+            else:
+                self._passes_other_scripts = True
+                self._passes_all |= phrase.isascii()  # it has only operators
+
+    def may_match(self, text: str) -> bool:
+        if self._passes_all or (self._passes_other_scripts and not text.isascii()):
+            return True
+        runs = _split_ascii_runs(_fold(text))
+        joined = b" ".join(runs)
+        shared = self._long_runs.intersection(runs)
+        return any(
+            longest <= shared and phrase in joined for run in shared for longest, phrase in self._by_longest_run[run]
+        )
+
+
+def _fold(text: str) -> str:
+    return unicodedata.normalize("NFKC", text).casefold()
+
+
+def _split_ascii_runs(folded: str) -> list[bytes]:
+    return folded.encode(errors="replace").translate(_ASCII_RUNS).split()
+
+
 def split_words(text: str) -> Words:
-    folded = unicodedata.normalize("NFKC", text).casefold()
+    folded = _fold(text)
     if not _MAY_HAVE_OPERATOR.search(folded):
         pattern = _ASCII_WORD if folded.isascii() else _WORD()
         return tuple(pattern.findall(folded))
