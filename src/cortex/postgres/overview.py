@@ -8,15 +8,20 @@ from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.version import __version__
 from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.facts import language_share
+from cortex.ops.node import model_advice
 from cortex.ops.node.database_file import Status
-from cortex.ops.node.doctor import Check, Diagnosis
+from cortex.ops.node.doctor import Check, Diagnosis, report_languages
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
 from cortex.postgres import api_keys
 from cortex.postgres.connections import Connections
 from cortex.retrieval.index.vector_query import PASSAGE
+from cortex.settings import Settings
 
 # With more entries than this, the large tables are counted in a sample of about this size.
 COUNTED_ENTRIES_MAX = 1_000_000
+# The language check picks its texts from pages with about this many rows.
+_SAMPLED_ROWS_MAX = 20_000
 
 _DESCRIBE_STORE = (
     "SELECT current_setting('server_version'), current_database(), pg_database_size(current_database()), embedder,"
@@ -24,6 +29,11 @@ _DESCRIBE_STORE = (
 )
 _COUNT_USERS = "SELECT count(changed_at), count(*), coalesce(sum(size), 0)::bigint, max(ts) FROM cortex.chain"
 _COUNT_PENDING = f"SELECT count(*) FROM cortex.pending WHERE task = {PASSAGE}"
+# A page has few users, so the random salts choose among the rows of many pages.
+_SAMPLE_TEXTS = (
+    f"SELECT left(content, {language_share.SAMPLE_CHARS}) FROM cortex.revision TABLESAMPLE SYSTEM ({{}}) REPEATABLE (0)"
+    f" WHERE retired_at IS NULL ORDER BY salt LIMIT {language_share.SAMPLE_FACTS}"
+)
 _READ_STATE = (
     "SELECT current_setting('server_version'), current_setting('transaction_read_only') = 'on',"
     " extract(epoch FROM clock_timestamp())::float8"
@@ -69,22 +79,33 @@ def read_status(connections: Connections) -> Status:
     )
 
 
-def diagnose(connections: Connections, embedder: EmbedderHandle, learning: list[Check]) -> Diagnosis:
+def diagnose(
+    connections: Connections, settings: Settings, embedder: EmbedderHandle, learning: list[Check]
+) -> Diagnosis:
     """Check an open store. Opening it has checked the schema, the signing key and the name of the embedding model."""
     [(version, is_read_only, server_seconds)] = connections.fetch(_READ_STATE)
     skew_seconds = abs(times.to_micros(times.now()) / 1e6 - server_seconds)
     versions = f"Cortex {__version__}, Python {sys.version.split()[0]}, PostgreSQL {version}"
+    advice = model_advice.advise_on_model(settings, embedder.name, None, lambda: _estimate_foreign_share(connections))
     checks = [
         Check(name="version", ok=True, found=versions, hint=""),
         _check_access(is_read_only=is_read_only),
         _check_clock(skew_seconds),
         _check_embeddings(connections, embedder),
+        report_languages("languages", advice),
         *learning,
     ]
     with api_keys.edit_keys(connections) as keys:
         if expiry := diagnose_expiry(keys.tx, times.now()):
             checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
     return Diagnosis(ok=all(check.ok for check in checks), checks=checks)
+
+
+def _estimate_foreign_share(connections: Connections) -> float:
+    [(_, _, entries, _)] = connections.fetch(_COUNT_USERS)
+    percent = 100 * _SAMPLED_ROWS_MAX / max(entries, _SAMPLED_ROWS_MAX)
+    rows = connections.fetch(_SAMPLE_TEXTS.format(percent))
+    return language_share.measure_foreign_share([text for (text,) in rows])
 
 
 def _check_access(*, is_read_only: bool) -> Check:

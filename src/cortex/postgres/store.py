@@ -176,7 +176,8 @@ class PostgresStore:
                 learning = await self.learning.read_status()
                 return structs.replace(overview.read_status(self.connections), message_learning=learning)
             case Diagnose():
-                return overview.diagnose(self.connections, self.embedder, await check_learning(self.learning))
+                checks = await check_learning(self.learning)
+                return overview.diagnose(self.connections, self.settings, self.embedder, checks)
             case GetUserCheckpoint():
                 return await chains.read_checkpoint(self.transactions, caller.project)
             case ExportUserLedger():

@@ -2,6 +2,7 @@
 
 import math
 import re
+from collections.abc import Collection
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer
@@ -32,7 +33,10 @@ def estimate_foreign_share(tx: Tx) -> float:
     spread = (1 + int(n * _GOLDEN_RATIO % 1 * last) for n in range(SAMPLE_FACTS))
     starts = range(1, last + 1) if last <= SAMPLE_FACTS else spread
     rows: list[Any] = [row for start in starts for row in tx.execute(_SAMPLE, (SAMPLE_CHARS, start))]
-    texts = dict(rows).values()
+    return measure_foreign_share(dict(rows).values())
+
+
+def measure_foreign_share(texts: Collection[str]) -> float:
     foreign = sum(map(is_foreign, texts))
     return foreign / len(texts) if foreign >= FOREIGN_FACTS_MIN else 0.0
 

@@ -275,8 +275,11 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
 
 
 async def _check_languages(ctx: Context, name: str) -> Check:
+    return report_languages(name, await ctx.database.read(lambda tx: model_advice.suggest_multilingual(tx, ctx)))
+
+
+def report_languages(name: str, advice: str | None) -> Check:
     """Suggest the multilingual model. This never fails, because full-text search works in any language."""
-    advice = await ctx.database.read(lambda tx: model_advice.suggest_multilingual(tx, ctx))
     return _report_ok(name, advice or "no other model to suggest", is_routine=not advice)
 
 
