@@ -41,6 +41,7 @@ def test_benchmark_measures_and_leaves_the_server_as_it_was(postgres, database_u
     assert values["difference from SQLite: recall@10"] == 0
     assert values["search, user of 50 messages: cold, server only"] != 0
     assert "search, user of 50 messages: cold against SQLite" in values
+    assert values["user of 50 messages: erase a thread and recall"] > 0
     assert {f"{call}, 600 against 200 messages" for call in ("add", "search", "erase")} <= values.keys()
     assert values["disk per message, 600 messages: vector"] > 2 * 384
     assert values["WAL per add"] > 0

@@ -60,6 +60,16 @@ def retry(attempt: Callable[[], bool], seconds: float, is_stopped: Callable[[], 
     return True
 
 
+def serialize_cleared(tx: Tx) -> bytearray:
+    """Return the pages of a database in memory, without their unused space. `secure_delete` clears its free pages."""
+    page_bytes = query_integer(tx, "PRAGMA page_size")
+    pages = bytearray(tx.serialize("main"))
+    for offset in range(page_bytes, len(pages), page_bytes):
+        for start, end in _find_unused(pages[offset : offset + page_bytes]):
+            pages[offset + start : offset + end] = bytes(end - start)
+    return pages
+
+
 class SpaceClearer:
     """One pass over a database. It needs three connections of its own, and the file as opened by SQLite's VFS."""
 
@@ -172,7 +182,7 @@ class SpaceClearer:
         return self._file.xRead(self._page_bytes, (number - 1) * self._page_bytes)
 
 
-def _find_unused(page: bytes) -> Iterator[tuple[int, int]]:
+def _find_unused(page: bytes | bytearray) -> Iterator[tuple[int, int]]:
     """Yield the start and end of the gap before a b-tree page's cells, and of each free block between them."""
     if not page or page[0] not in _HEADER_BYTES:
         return

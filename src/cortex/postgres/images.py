@@ -1,6 +1,6 @@
 """The image of a working copy: a cache in PostgreSQL that spares the next host from indexing all of a user's texts.
 
-It is encrypted, so that only a host can write it. An erasure deletes it.
+It is encrypted, so that only a host can write it. An erasure deletes it, and the next one has no trace of the text.
 """
 
 import hashlib
@@ -95,4 +95,4 @@ def _make_box(signer: Signer) -> SecretBox:
 
 @cache
 def _name_format() -> str:
-    return f"cortex-image {__version__} {load_migrations()[-1].digest} {ChainRow.__struct_fields__}"
+    return f"cortex-scrubbed-image {__version__} {load_migrations()[-1].digest} {ChainRow.__struct_fields__}"

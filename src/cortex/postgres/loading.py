@@ -159,9 +159,12 @@ class CopyLoader:
                     tx.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
 
     def _load_likeness(self, condition: str = "true") -> None:
-        self._tx.executemany(
-            "INSERT OR IGNORE INTO likeness (mark, revision_id) SELECT value, ? FROM json_each(?)",
-            self._select("revision", ("id", "minhashes"), condition),
+        # One statement for each revision would take quadratic time, because of SQLite's statement journal in memory.
+        rows = self._select("revision", ("id", "minhashes"), condition)
+        self._tx.execute(
+            "INSERT OR IGNORE INTO likeness (mark, revision_id) SELECT marks.value, r.value ->> 0"
+            " FROM json_each(?) AS r, json_each(r.value ->> 1) AS marks ORDER BY 1, 2",
+            (msgspec.json.encode(rows).decode(),),
         )
 
     def _load_forgotten(self) -> None:

@@ -294,7 +294,10 @@ class PostgresStore:
 
         parts = operations.PARTS_BY_REQUEST[operation.request]
         is_slow = operation.serving.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
-        return await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
+        response = await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
+        if operation.serving.slow:  # Other hosts need a new image, and this one need not load the user to make it.
+            self.indexer.schedule(caller.project)
+        return response
 
     async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
         acting = ACTING_KEY.set(caller.grant.key)

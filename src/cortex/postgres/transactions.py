@@ -198,12 +198,11 @@ def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycop
 
 def _commit(connection: Connection, copy: WorkingCopy, changes: Changes, signer: checkpoint.Signer) -> None:
     # Even a retry that changed nothing commits. It then waits for a synchronous standby, as the original would have.
-    saver = CopySaver(connection, copy, changes, signer)
-    row = saver.save()
+    row = CopySaver(connection, copy, changes, signer).save()
     try:
         connection.commit()
     except psycopg.Error as error:
         raise OutcomeUnknown(f"PostgreSQL did not confirm the commit: {describe_error(error)}") from None
     copy.row = row
-    if saver.erased_ids:
+    if copy.has_erased_words:
         copy.clear()

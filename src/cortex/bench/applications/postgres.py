@@ -47,7 +47,7 @@ _USER_TABLES = """
 SELECT table_name::text, string_agg(quote_ident(column_name), ', ') FILTER (WHERE column_name <> 'project')
 FROM information_schema.columns WHERE table_schema = 'cortex' GROUP BY 1 HAVING bool_or(column_name = 'project')"""
 
-# A user, and a query. An add generates its texts from the query.
+# A user, and a query. An add generates its texts from the query, and an erasure takes it as the thread.
 _Calls = Sequence[tuple[str, str]]
 
 
@@ -104,6 +104,9 @@ class _PostgresHost:
                     _search(self.memory, user, query)
                 elif operation == "add":
                     self.memory.for_user(user).add(exchange, thread="0")
+                elif operation == "erase a thread":
+                    self.memory.for_user(user).erase(thread=query)
+                    self.memory.for_user(user).recall(_generate_texts(query, 1)[0], max_tokens=_TURN_TOKENS)
                 else:
                     self.memory.for_user(user).erase()
                 self._wait_for_indexer()
@@ -197,6 +200,9 @@ def compare_searches(task: Task) -> list[Figure]:
                 results += _time_searches(sqlite, host, rounds, label, target)
             size_kib = host.measure_copy_bytes(names[0]) / 1_024
             results.append(figures.make_figure(f"user of {size:,} messages: working copy", "KiB", [size_kib]))
+            rounds = [[(names[0], str(thread))] for thread in range(max(1, min(_ROUNDS, size // _THREAD_MESSAGES)))]
+            erasures = [host.time_calls("erase a thread", calls, is_cold=False).cpu_ms for calls in rounds]
+            results.append(figures.make_figure(f"user of {size:,} messages: erase a thread and recall", "ms", erasures))
     return results
 
 
