@@ -78,10 +78,10 @@ def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
 def _read_lasting(source: FactSource, view: TimeView) -> Iterator[tuple[Fact, dict[str, set[frozenset[str]]]]]:
     """Yield each message with its requests and their subjects, without those that a model found not to last."""
     messages = _list_messages(source, view, _CUES, _MESSAGE_BYTES_MAX)
-    requests = {message.id: own for message in messages if (own := dict(read_requests(split_speaker(message)[1])))}
-    learned = map_preferences(source.tx, messages[0].project, requests) if requests else {}
-    for message in messages:
-        own = requests.get(message.id, {})
+    parsed = [(message, dict(read_requests(split_speaker(message)[1]))) for message in messages]
+    ids = [message.id for message, own in parsed if own]
+    learned = map_preferences(source.tx, messages[0].project, ids) if ids else {}
+    for message, own in parsed:
         if message.id in learned:
             terms = Wording(" ".join(learned[message.id])).terms
             own = {sentence: subjects for sentence, subjects in own.items() if terms & Wording(sentence).terms}
