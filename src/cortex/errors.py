@@ -11,6 +11,7 @@ T = TypeVar("T")
 
 Reason = Literal[
     "forgotten",
+    "no_embedder",
     "other_mount",
     "outage",
     "overloaded",

@@ -337,6 +337,15 @@ def test_typescript_service_replaces_a_repeated_turn(
 
 
 @needs_typescript
+def test_typescript_service_follows_an_edit_back_to_the_first_text(service: TypeScriptService) -> None:
+    service.replies = ["Noted", "Got it", "Noted"]
+
+    assert service.chat("edits", ALLERGY, "edit I like kumquats", f"edit {ALLERGY}") == ["ok"] * 3
+
+    assert service.list_texts("edits") == [ALLERGY, "Noted"]
+
+
+@needs_typescript
 def test_typescript_service_reports_an_unsaved_reply(service: TypeScriptService) -> None:
     def revoke_key() -> str:
         service.admin.revoke_key(id=service.key_id)

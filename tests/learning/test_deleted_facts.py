@@ -38,6 +38,11 @@ def reply_with(text, quote, **more):
     return lambda _: json.dumps({"facts": [{"text": text, "turn": "U1", "quote": quote, **more}]})
 
 
+def read_facts_twice(_):
+    quotes = {"U1": "pregnant", "U2": "expecting"}
+    return json.dumps({"facts": [{"text": PREGNANT, "turn": turn, "quote": quote} for turn, quote in quotes.items()]})
+
+
 def open_local(folder):
     return cortex.open(folder / "a.db", home=folder, embedder_kind="none")
 
@@ -208,23 +213,74 @@ def test_a_fact_cannot_hide_another_users_message(tmp_path):
         assert memory.for_user("ben").search("tea")
 
 
-@pytest.mark.parametrize("change", ["erase thread", "forget message", "retract message", "correct fact"])
+def test_a_correction_hides_the_message_with_the_old_text(ana):
+    ids = tell(ana)
+
+    corrected = ana.revise(find_id(ana, PREGNANT), content="The user's sister expects a baby.")
+
+    assert ids[2] in corrected.notes[-1]
+    assert "pregnant" not in read_everything(ana)
+    assert "sister" in read_everything(ana)
+
+
+@BOTH_WAYS
+def test_deleting_a_message_hides_its_reply(ana, removal):
+    ids = tell(ana)
+
+    getattr(ana, removal)(ids[2])
+
+    assert "pregnant" not in read_everything(ana)
+    assert "camomile" in read_everything(ana)
+
+
+@pytest.mark.parametrize("change", ["erase thread", "forget reply", "tag fact", "refused retraction"])
 def test_other_changes_hide_nothing(ana, change):
-    tell(ana)
-    (message,) = ana.add("The baby came in June", thread="second").facts
-    (birth,) = ana.learn(reply_with("Had a baby.", "baby", replaces="K1")).learned
+    ids = tell(ana)
+    ana.add([("user", "I am pregnant"), ("assistant", "I know")], thread="second")
+    ana.learn(read_facts)
 
     match change:
         case "erase thread":
-            ana.erase(thread="second")
-        case "forget message":
-            ana.forget(message.id)
-        case "retract message":
-            ana.retract(message.id)
+            assert ana.erase(thread="second").messages == []
+        case "forget reply":
+            ana.forget(ids[3])
+        case "tag fact":
+            ana.revise(find_id(ana, PREGNANT), tags=["health"])
         case _:
-            ana.revise(birth.id, content="Had twins.")
+            with pytest.raises(cortex.Conflict):
+                ana.retract(find_id(ana, PREGNANT), if_revision=7)
 
-    assert not [fact for fact in ana.export() if "cortex.hidden" in (fact.meta or {})]
+    assert not any(message.hidden for message in ana.list_messages().messages)
+
+
+def test_an_edited_message_is_no_longer_a_source(ana):
+    ids = tell(ana)
+    outdated_id = find_id(ana, PREGNANT)
+    ana.revise(ids[2], content="I have a ginger cat")
+
+    assert ana.forget(outdated_id).messages == []
+    assert "ginger" in read_everything(ana)
+
+
+def test_a_statement_before_the_message_is_not_its_question(ana):
+    ana.add([("assistant", "It works well with cumin. Anything else?"), ("user", "I'm a nurse, by the way")])
+    (fact,) = ana.learn(reply_with("The user works as a nurse.", "nurse")).learned
+
+    ana.forget(fact.id)
+
+    assert "cumin" in ana.recall("cumin").text
+
+
+def test_no_read_shows_the_records(ana):
+    first = {"role": "user", "content": "I am pregnant", "created_at": "2025-01-01"}
+    ana.add([first, {**first, "content": "We are expecting"}])
+    ana.learn(read_facts_twice)
+    assert "Stated again" not in ana.recall("pregnant stated", as_of="2025-01-01T00:00:00Z").text
+
+    ana.retract(find_id(ana, PREGNANT))
+
+    assert {fact.type for fact in ana.export()} == {"message", "knowledge"}
+    assert ana.recall("left out of recall").text == ""
 
 
 def test_only_a_new_text_shows_a_message_again(ana):
@@ -292,3 +348,17 @@ def test_hiding_works_across_an_export(tmp_path, is_deleted_first):
 
         assert "pregnant" not in read_everything(ana)
         assert len(ana.list_messages().messages) == len(CHAT)
+
+
+def test_a_users_complete_export_keeps_the_messages_hidden(ana, tmp_path):
+    tell(ana)
+    ana.forget(find_id(ana, PREGNANT))
+    export = tmp_path / "ana.jsonl"
+    export.write_text("\n".join(json.dumps(fact.to_dict()) for fact in ana.export(history=True)), encoding="utf-8")
+
+    with open_local(tmp_path / "new") as memory:
+        memory.import_files([str(export)])
+        imported = memory.for_user(project=ana.project)
+
+        assert "pregnant" not in read_everything(imported)
+        assert "camomile" in read_everything(imported)

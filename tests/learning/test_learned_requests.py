@@ -82,6 +82,31 @@ def test_a_game_is_not_shown_as_a_change_of_a_request(ana):
     assert "toys" not in read_requests(ana)
 
 
+def test_a_message_stands_only_while_all_its_requests_do(ana):
+    ana.add(f"{EUROS} {GAME}")
+
+    learn(ana, "The user wants prices in euros.", "in euros")
+
+    assert read_requests(ana) == ""
+    assert "wants prices in euros" in ana.recall("Suggest a hotel").text
+
+
+@pytest.mark.parametrize("failure", ["wrong quote", "refusal"])
+def test_a_request_stands_without_a_usable_verdict(ana, failure):
+    def reply(prompt):
+        if failure == "refusal":
+            return "I can't help with that." if EUROS in prompt else '{"facts": []}'
+        return json.dumps({"facts": [{"text": "Wants euros.", "turn": "U1", "quote": "only the European currency"}]})
+
+    ana.add(EUROS)
+
+    report = ana.learn(reply)
+
+    assert report.problems
+    assert report.messages_left == 0
+    assert EUROS in read_requests(ana)
+
+
 def test_a_request_ends_with_its_preference(ana):
     ana.add(EUROS)
     learn(ana, "The user wants prices in euros.", "in euros")

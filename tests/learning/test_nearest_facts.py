@@ -9,6 +9,7 @@ from tests.learning.scripted_model import find_label
 
 import cortex
 from cortex.base import token_count
+from embedders import FaultyEmbedder
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY
 from user_stores import ON_POSTGRES
@@ -73,3 +74,18 @@ def test_a_large_memory_gets_room_for_each_messages_facts(tmp_path):
     assert len(re.findall(r"^K\d+ ", prompts[0], re.MULTILINE)) > 250
     assert "The user plays the oboe." in prompts[1]
     assert max(map(token_count.count, prompts)) < 9_600
+
+
+def test_messages_stay_unread_while_the_embedder_fails(tmp_path):
+    def fail(_):
+        raise OSError("the embedder is away")
+
+    embedder = FaultyEmbedder()
+    with cortex.open(tmp_path / "a.db", home=tmp_path, embedder=embedder) as memory:
+        ana = memory.for_user("ana")
+        store_hobbies(ana, 100)
+        ana.add("We moved to Porto")
+        embedder.fault = fail
+
+        with pytest.raises(cortex.Unavailable, match="embedder"):
+            ana.learn(lambda _: '{"facts": []}')

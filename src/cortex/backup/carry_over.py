@@ -34,7 +34,7 @@ from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines
 from cortex.memory.facts import lookup, pins, team
-from cortex.memory.facts.application_data import HIDDEN, PROGRESS_TYPE
+from cortex.memory.facts.application_data import HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
 from cortex.memory.learned.records import revert_run
@@ -57,7 +57,7 @@ from cortex.memory.state_records import (
 )
 from cortex.memory.versions import dismissals, histories, replacements
 from cortex.ops import fields, journal
-from cortex.ops.facts.commands import hide_messages, open_spares, withdraw_learned
+from cortex.ops.facts.commands import open_spares, withdraw_learned
 from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
 from cortex.ops.node import restore_diff
@@ -82,15 +82,10 @@ _NEWER_RETRACTION = (
     "SELECT 1 FROM replaced.revision WHERE fact_id NOT IN (SELECT id FROM main.fact) GROUP BY fact_id"
     " HAVING count(retired_at) = count(*)"
 )
-_NEWER_KEEP_RECORDS = (
+_NEWER_MESSAGE_RECORDS = (
     "SELECT DISTINCT r.fact_id FROM replaced.revision AS r JOIN replaced.project AS p ON p.id = r.project_id"
-    f" WHERE r.type = '{PROGRESS_TYPE}' AND r.key GLOB '{KEEP_RECORD_PREFIX}*'"
+    f" WHERE r.type = '{PROGRESS_TYPE}' AND (r.key GLOB '{KEEP_RECORD_PREFIX}*' OR r.key GLOB '{HIDDEN_PREFIX}*')"
     " AND r.fact_id NOT IN (SELECT id FROM main.fact)"
-)
-_HIDDEN_SINCE = (
-    f"""SELECT DISTINCT fact_id FROM replaced.revision AS r WHERE r.meta ->> '$."{HIDDEN}"' AND EXISTS (SELECT 1"""
-    " FROM main.revision WHERE fact_id = r.fact_id AND content = r.content AND retired_at IS NULL"
-    f""" AND meta ->> '$."{HIDDEN}"' IS NULL)"""
 )
 _REVISED_AND_ERASED = f"{_LATER_REVISION} AND o.subject IN (SELECT id FROM replaced.fact WHERE erased_at IS NOT NULL)"
 _NEWER_RETRACTION_IN_LEDGER = (
@@ -206,8 +201,7 @@ class CarryOver:
             self._keep_policy(tx)
         if not restore_forgotten:
             self._flag_kept_facts(tx)
-            self._copy_keep_records(tx)
-            self._hide_messages(tx)
+            self._copy_message_records(tx)
             leaving = [*self._erasures, *(removal.fact_id for removal in self._removals if removal.until is None)]
             if list_needed_spares(tx, leaving, leaving):
                 self._record_change(tx, partial(open_spares, fact_ids=leaving, leaving=leaving))
@@ -251,19 +245,14 @@ class CarryOver:
             if later and fact.retired_at is None and (thread := later.read_meta(KEPT)):
                 self._record_change(tx, partial(record_again, fact=add_flag(fact, KEPT, value=thread)))
 
-    def _copy_keep_records(self, tx: Tx) -> None:
-        """Copy the newer keep records, since their messages stay erased. They cover the facts that have no flag."""
+    def _copy_message_records(self, tx: Tx) -> None:
+        """Copy the newer records of erased and hidden messages. A keep record covers the facts that have no flag."""
         side = self._side
         if side.current is None or side.is_other_memory:
             return
-        for record_id in select_ids(tx, _NEWER_KEEP_RECORDS):
+        for record_id in select_ids(tx, _NEWER_MESSAGE_RECORDS):
             record = self._adapt_copy(tx, lookup.get_current(side.current, record_id))
             self._record_change(tx, partial(bulk_insert.insert_unchecked, new=_build_revision(record)))
-
-    def _hide_messages(self, tx: Tx) -> None:
-        """Hide the messages whose facts were deleted since the backup. It may be older than those facts."""
-        if self._side.current is not None and (message_ids := select_ids(tx, _HIDDEN_SINCE)):
-            self._record_change(tx, partial(hide_messages, message_ids=sorted(message_ids)))
 
     def _keep_dismissals(self, tx: Tx, *, has_hub: bool) -> None:
         """Keep what `cortex learn` must know when it reads the turns since the backup again."""

@@ -234,7 +234,7 @@ class UserMemory:
         return revised
 
     async def retract(self, id: str, *, if_revision: int | None = None) -> ChangedFact:
-        """Hide a fact from search and recall, but keep its history."""
+        """Hide a fact and its source messages from search and recall, but keep its history."""
         retracted = await self.call(RetractFact(id=id, if_revision=if_revision))
         await self._warn_of_older_server(retracted)
         return retracted
@@ -253,7 +253,7 @@ class UserMemory:
                 )
 
     async def forget(self, id: str, *, wait: bool = True) -> ForgetReceipt:
-        """Permanently erase one fact and its history. `wait` is the same as for `erase`."""
+        """Permanently erase one fact and its history, and hide its source messages. `wait` is as for `erase`."""
         return await self._run_as_user(requests.DeleteUserFact, locals())
 
     async def learn(self, model: Callable[[str], str | Awaitable[str]] | None = None) -> UserLearnReport:

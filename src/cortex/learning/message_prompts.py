@@ -24,6 +24,7 @@ from cortex.memory.messages.rules import compute_local_date
 from cortex.memory.model import Fact
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.learned_messages import (
+    LEARN_MESSAGES_MAX,
     FactFromMessage,
     ListUnreadMessages,
     StoreLearned,
@@ -49,6 +50,8 @@ class _ChatRequest:
     known: dict[str, Fact] = field(default_factory=dict)
     shown: dict[str, int] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
+    # The messages for which the reply had an item with a wrong quote.
+    unjudged: set[str] = field(default_factory=set)
 
 
 class _Ticket(Struct, frozen=True, array_like=True):
@@ -97,7 +100,10 @@ async def apply_reply(call: Run, asked: ApplyLearningReply) -> LearningOutcome:
     unread = await call(ListUnreadMessages())
     request = await asyncio.to_thread(_restore_labels, ticket, unread)
     facts = await asyncio.to_thread(_check_items, request, items, unread.known)
-    store = StoreLearned(read=ticket.messages, shown=ticket.shown, facts=facts, refused=asked.refused)
+    refused = [*asked.refused.items(), *((message_id, ticket.shown[message_id]) for message_id in request.unjudged)]
+    store = StoreLearned(
+        read=ticket.messages, shown=ticket.shown, facts=facts, refused=dict(refused[:LEARN_MESSAGES_MAX])
+    )
     try:
         stored = await call(store)
     except Invalid:
@@ -224,6 +230,7 @@ def _check_item(request: _ChatRequest, item: object) -> FactFromMessage:
         raise Invalid("its text contains a secret")
     turn = look_up_label(request.turns, proposed.turn, "U")
     if quotes.find_quote(turn, proposed.quote) is None:
+        request.unjudged.add(turn.id)
         raise Invalid(f"its quote is not in the user's message {turn.id}")
     old = look_up_label(request.known, proposed.replaces, "K") if proposed.replaces else None
     if old is not None and (old.pinned or old.verdict == "verified" or len(old.content) > SHOWN_CHARS_MAX):

@@ -91,6 +91,7 @@ class _MessageWork:
 
     async def set_aside(self, key: str) -> None:
         if ticket := (await self._fetch_prompt([key], "size")).ticket:
+            self.refused[key] = 1  # no model has judged it
             await self._commit(ticket, '{"facts": []}')
 
     async def skip(self, key: str) -> None:

@@ -35,7 +35,7 @@ async def rank_facts(call: Run, texts: Sequence[str], facts: list[Fact], wanted:
 
 
 async def _search_by_meaning(call: Run, queries: list[str], facts: list[Fact], top_k: int) -> list[list[Fact]]:
-    """Return the nearest facts for each query. Without an embedder there are none, and `doctor` says why."""
+    """Return the nearest facts for each query. There are none if embedding is off or the model is missing."""
     by_statement = {name_statement(fact): fact for fact in facts}
     types = list(dict.fromkeys(fact.type for fact in facts))[: limits.TAGS_MAX]
     rankings = []
@@ -43,8 +43,10 @@ async def _search_by_meaning(call: Run, queries: list[str], facts: list[Fact], t
         search = SearchFacts(query=query, mode="semantic", types=types, top_k=top_k, related=False, use_cache=False)
         try:
             hits = (await call(search)).hits
-        except Unavailable:
-            break
+        except Unavailable as error:
+            if error.reason == "no_embedder":
+                return []
+            raise  # a message is read only once, so it waits for the embedder
         statements = (name_statement(hit.fact) for hit in hits)
         rankings.append([by_statement[name] for name in statements if name in by_statement])
     return rankings

@@ -587,3 +587,41 @@ def test_a_deleted_facts_message_is_hidden_on_both_machines(
     for view in views:
         assert view.search("Vienna") == []
         assert [message.hidden for message in view.list_messages().messages] == [True, True]
+
+
+@pytest.mark.parametrize("removal", ["forget", "retract"])
+@pytest.mark.parametrize("deleter", [0, 1], ids=["on the hub", "on the device"])
+def test_a_deletion_hides_the_message_of_a_repeat_that_had_not_synced(
+    hub: Site, laptop: Site, open_view: OpenView, removal: str, deleter: int
+) -> None:
+    reply = json.dumps({"facts": [{"text": HOME_FACTS[1], "turn": "U1", "quote": "Vienna"}]})
+    views = [open_view(hub), open_view(laptop)]
+    views[0].add("I live in Vienna")
+    (fact,) = views[0].learn(lambda _: reply).learned
+    laptop.sync()
+    hub.online = False
+    views[1 - deleter].add("I live in Vienna", thread="later")
+    views[1 - deleter].learn(lambda _: reply)
+    getattr(views[deleter], removal)(fact.id)
+    hub.online = True
+
+    laptop.sync()
+    laptop.sync()
+
+    for view in views:
+        assert view.search("Vienna") == []
+
+
+def test_hiding_a_message_keeps_another_machines_edit(hub: Site, laptop: Site, open_view: OpenView) -> None:
+    reply = json.dumps({"facts": [{"text": HOME_FACTS[1], "turn": "U1", "quote": "Vienna"}]})
+    views = [open_view(hub), open_view(laptop)]
+    (message,) = views[0].add("I live in Vienna").facts
+    (fact,) = views[0].learn(lambda _: reply).learned
+    laptop.sync()
+    views[0].revise(message.id, content="I have a cat")
+    views[1].retract(fact.id)
+
+    laptop.sync()
+
+    for view in views:
+        assert [hit.fact.content for hit in view.search("cat Vienna")] == ["user: I have a cat"]

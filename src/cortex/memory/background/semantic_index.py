@@ -187,7 +187,7 @@ class SemanticIndex:
         """
         reason = self.embedder.explain_unavailable()
         if reason is not None:
-            raise Unavailable(reason)
+            raise Unavailable(reason, reason="no_embedder" if self.embedder.absent else None)
         vector = await self.embedder.embed_query(query)
         if not self._has_embedded:
             # The embedder works. Reset the notices, so that they are shown again if it goes missing.

@@ -8,15 +8,21 @@ from cortex.base.user_projects import USER_PROJECT_GLOB
 ITEM_TYPE = "store-item"
 UNINDEXED_TYPE = "unindexed-store-item"
 FILE_TYPE = "memory-file"
-# The type and tag of a record of the messages that `learn` has read, or whose learned facts are kept.
+# The type and tag of a record of the messages that `learn` has read, that are hidden, or whose facts are kept.
 PROGRESS_TYPE = "learn-progress"
 TYPES = (ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE, PROGRESS_TYPE)
 # The type of the chat messages that `add` stores.
 MESSAGE_TYPE = "message"
 # The `meta` key with the caller's own id for a message.
 MESSAGE_ID = "cortex.message_id"
-# The `meta` flag of a message that recall, search and learning omit, because a fact that came from it was deleted.
-HIDDEN = "cortex.hidden"
+# The `meta` key with the time of a message's last edit.
+EDITED_AT = "cortex.edited_at"
+# The validity of a record, which hides it from searches and briefings.
+RECORD_PERIOD = ("1971-01-01T00:00:00.000001Z", "1971-01-01T00:00:00.000002Z")
+# The key of the record that hides a message is this prefix and the message's original id. Its `meta` has the message's
+# EDITED_AT, because it does not cover a later text.
+HIDDEN_PREFIX = "hidden "
+HIDDEN_TAG = "hidden-message"
 
 # An SQL condition on a revision aliased `r` and its project `p`. It also covers the facts of an application's users.
 IS_APPLICATION_DATA = f"(r.type IN {TYPES} OR p.name GLOB '{USER_PROJECT_GLOB}')"

@@ -7,9 +7,9 @@ from msgspec import Struct, structs
 
 from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
-from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.memory.facts import pins
+from cortex.memory.facts.application_data import HIDDEN_PREFIX
 from cortex.memory.gate import audience, patterns, states
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.gate.states import ALWAYS, BY_PERSON, OF_SOURCES, WITHHELD, DatabaseTraits, Purpose, Withheld
@@ -22,6 +22,8 @@ _PROBES: dict[str, tuple[Withheld, ...]] = {
     f"EXISTS (SELECT 1 FROM project WHERE name GLOB '{SUBSCRIBED}*')": ("unbriefed copy",),
     "?1 IS NULL OR EXISTS (SELECT 1 FROM json_each(?1) AS j CROSS JOIN project AS p ON p.name = j.value"
     " CROSS JOIN revision AS r ON r.project_id = p.id AND r.type = 'pattern')": ("source withheld",),
+    "?1 IS NULL OR EXISTS (SELECT 1 FROM json_each(?1) AS j CROSS JOIN project AS p ON p.name = j.value"
+    f" CROSS JOIN revision AS r ON r.project_id = p.id AND r.key GLOB '{HIDDEN_PREFIX}*')": ("hidden message",),
 }
 _PROBE = f"SELECT {', '.join(_PROBES)}"
 
@@ -70,8 +72,6 @@ class Reader(Struct, frozen=True, kw_only=True):
         for is_found, probed in zip(row, _PROBES.values(), strict=True):
             if not is_found:
                 absent.update(probed)
-        if names is not None and not any(map(is_user_project, names)):
-            absent.add("hidden message")
         has_patterns = "source withheld" in self.withheld - absent
         if (self.is_personal or has_patterns) and not audience.may_have_others_facts(tx):
             absent.update(["proposed", *(BY_PERSON if self.person == audience.OWNER else ())])

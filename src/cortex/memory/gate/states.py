@@ -3,7 +3,7 @@
 from functools import lru_cache
 from typing import Literal, NamedTuple, TypeAlias, assert_never
 
-from cortex.memory.facts.application_data import HIDDEN
+from cortex.memory.facts.application_data import EDITED_AT, HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate import audience
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
@@ -52,10 +52,16 @@ WITHHELD: dict[Purpose, frozenset[Withheld]] = {
 # otherwise reach briefings inside a pattern with a trusted author.
 OF_SOURCES = WITHHELD["derived"] - BY_PERSON - {"source withheld", "unbriefed copy", "hidden message"}
 
-# The latest revision decides, so that a query of the past omits the message too.
-_LATEST_META = "(SELECT meta FROM revision WHERE fact_id = r.fact_id ORDER BY number DESC LIMIT 1)"
+# The id that revision `r` had before any export and import. The subquery is too slow to run for every message.
+_ORIGINAL_ID = (
+    "iif(r.number = 1 AND NOT instr(r.meta, 'imported'), r.fact_id,"
+    " (SELECT ifnull(o.meta ->> '$.imported.id', o.fact_id) FROM revision AS o"
+    " WHERE o.number = 1 AND o.fact_id = r.fact_id))"
+)
 IS_NOT_HIDDEN = (
-    f"""(r.thread IS NULL OR instr(iif(r.retired_at IS NULL, r.meta, {_LATEST_META}), '"{HIDDEN}":true') IS NOT TRUE)"""
+    "(r.thread IS NULL OR NOT EXISTS (SELECT 1 FROM revision AS h WHERE h.project_id = r.project_id"
+    f" AND h.key = '{HIDDEN_PREFIX}' || {_ORIGINAL_ID} AND +h.type = '{PROGRESS_TYPE}'"
+    f""" AND ifnull(h.meta ->> '$."{EDITED_AT}"', '') >= ifnull(r.meta ->> '$."{EDITED_AT}"', '')))"""
 )
 
 

@@ -9,18 +9,19 @@ import msgspec
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
-from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.application_data import EDITED_AT, PROGRESS_TYPE
 from cortex.memory.gate.states import IS_NOT_HIDDEN
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.records import LEARNED_TAG
-from cortex.memory.messages.rules import EDITED_AT, KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
+from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, is_outdated, is_withdrawable
 from cortex.memory.model import Fact
 from cortex.memory.versions import histories
 
 # The `meta` key of a learned fact that names its message, and that of a progress fact that lists the messages read.
 LEARNED_FROM = "cortex.learned_from"
 READ = "read"
-# A progress fact may also have the revision of each fact that a provider refused.
+# A progress fact may also have the revision of each fact that a provider refused, and of each message that was read
+# without a usable verdict.
 REFUSED = "refused"
 # A message that states a fact again gets a fact of its own, which names the first one. While another fact of that
 # statement is current and has all its labels, it is a spare: it has this flag, and has ended.
@@ -83,11 +84,12 @@ def list_unread_ids(tx: Tx, project: str, now: str) -> list[str]:
 
 
 def map_preferences(tx: Tx, project: str, message_ids: Collection[str]) -> dict[str, list[str]]:
-    """Map each of these messages that a model has read to the current preferences that it found there."""
+    """Map each of these messages that a model has judged to the current preferences that it found there."""
     values = {"project": project, "ids": msgspec.json.encode(list(message_ids)).decode()}
     originals: Any = tx.execute(
         f"SELECT r.fact_id, ({_ORIGINAL_ID} r.fact_id) FROM json_each(:ids) AS i CROSS JOIN revision AS r"
-        f" ON r.fact_id = i.value WHERE r.retired_at IS NULL AND {_READING} IN ({_READ_IDS})",
+        f" ON r.fact_id = i.value WHERE r.retired_at IS NULL AND {_READING} IN ({_READ_IDS})"
+        f" AND r.fact_id NOT IN (SELECT key FROM ({_REFUSED_REVISIONS}))",
         values,
     ).fetchall()
     if not originals:
@@ -146,11 +148,11 @@ def list_repeats(tx: Tx, fact_ids: Collection[str]) -> list[Fact]:
 def name_statements(tx: Tx, fact_ids: Collection[str]) -> set[str]:
     """Return the ids by which repeats name these facts."""
     wanted = set(fact_ids)
-    return {statement for fact_id, statement, _ in _list_stating(tx, fact_ids) if fact_id in wanted}
+    return {statement for fact_id, statement, _ in list_stating(tx, fact_ids) if fact_id in wanted}
 
 
 def list_remaining_repeats(tx: Tx, erased_ids: Collection[str], statements: set[str]) -> list[str]:
-    rows = _list_stating(tx, erased_ids)
+    rows = list_stating(tx, erased_ids)
     return [fact_id for fact_id, statement, is_repeat in rows if is_repeat and statement in statements]
 
 
@@ -200,7 +202,7 @@ def _group_repeats(tx: Tx, fact_ids: Collection[str]) -> Iterator[list[Fact]]:
                 yield [lookup.get_current(tx, fact_id) for fact_id in ids]
 
 
-def _list_stating(tx: Tx, fact_ids: Collection[str]) -> list[Any]:
+def list_stating(tx: Tx, fact_ids: Collection[str]) -> list[Any]:
     """List each fact of these facts' users with its statement, and whether it is a repeat."""
     return [row for name in _list_user_projects(tx, fact_ids) for row in tx.execute(_STATEMENTS, {"project": name})]
 

@@ -7,54 +7,81 @@ from typing import Any
 import msgspec
 
 from cortex.base.plurals import format_count
+from cortex.base.sentences import split_sentences
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
-from cortex.memory.learned.messages import LEARNED_FROM
-from cortex.memory.messages.rules import is_message
+from cortex.memory.facts.application_data import EDITED_AT
+from cortex.memory.gate.states import IS_NOT_HIDDEN
+from cortex.memory.learned.messages import LEARNED_FROM, is_open, list_repeats, list_stating, map_learned
+from cortex.memory.messages.rules import WITHDRAWN, is_message
 from cortex.memory.model import Fact
 
 _NAMED_MAX = 20
-# The first revision names the message, because a later one can replace `source` and `meta`.
-_FIRST_REVISIONS = (
-    f"""SELECT r.project_id, r.content, r.source, r.meta ->> '$."{LEARNED_FROM}"' FROM json_each(?) AS j"""
-    " CROSS JOIN revision AS r ON r.fact_id = j.value AND r.number = 1 CROSS JOIN project AS p ON p.id = r.project_id"
-    f" WHERE r.thread IS NULL AND r.source IS NOT NULL AND p.name GLOB '{USER_PROJECT_GLOB}'"
+_USERS_REVISIONS = (
+    "FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
+    f" CROSS JOIN project AS p ON p.id = r.project_id WHERE p.name GLOB '{USER_PROJECT_GLOB}'"
+)
+# Any revision may name a message, because a later one can replace `source` and `meta`.
+_SOURCES = (
+    f"""SELECT r.project_id, r.content, r.source, r.meta ->> '$."{LEARNED_FROM}"', r.meta ->> '$."{EDITED_AT}"'"""
+    f" {_USERS_REVISIONS} AND r.thread IS NULL AND r.source IS NOT NULL"
+)
+_TURNS = (
+    f"SELECT r.project_id, r.thread, r.seq, r.meta ->> '$.role', r.fact_id {_USERS_REVISIONS} AND r.seq IS NOT NULL"
 )
 _IS_IN_PROJECT = "SELECT 1 FROM revision WHERE fact_id = ? AND +project_id = ?"
 _IMPORTED_MESSAGES = (
     "SELECT meta ->> '$.imported.id', fact_id FROM revision"
     " WHERE project_id = ? AND thread IS NOT NULL AND number = 1 AND instr(meta, '\"imported\"')"
 )
-_IN_THREAD = (
-    f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE p.name = ? AND r.thread = ? AND r.retired_at IS NULL"
-    " AND r.seq {0} ? ORDER BY r.seq {1}"
-)
+_IN_THREAD = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE p.name = ? AND r.thread = ? AND r.retired_at IS NULL"
 
 
-def list_source_ids(tx: Tx, fact_ids: Collection[str]) -> list[str]:
-    """List the messages from which these facts came, and the replies to them. Omit any that are deleted with them."""
-    gone = set(fact_ids)
-    ids = []
-    for text, message_id in _iter_sources(tx, fact_ids):
-        if message_id not in gone:
-            ids += list_exchange_ids(tx, lookup.get_current(tx, message_id), text)
-    return [message_id for message_id in dict.fromkeys(ids) if message_id not in gone]
+def list_sources(tx: Tx, deleted_ids: Collection[str]) -> list[Fact]:
+    """List the messages that would repeat these facts and messages. Omit those that are deleted with them."""
+    gone = set(deleted_ids)
+    messages = []
+    for text, message in _iter_sources(tx, deleted_ids, gone):
+        messages += list_exchange(tx, message, text)
+    for message_id in _select_answered(tx, deleted_ids):
+        messages += _list_replies(tx, lookup.get_current(tx, message_id))
+    return list({message.id: message for message in messages if message.id not in gone}.values())
 
 
-def list_exchange_ids(tx: Tx, message: Fact, text: str) -> list[str]:
+def list_exchange(tx: Tx, message: Fact, text: str) -> list[Fact]:
     """List a message that states a fact's text, and the assistant's messages around it that may repeat it."""
-    if not is_message(message):
+    if not is_message(message) or message.retired_at is not None:
         return []
-    exchange = [*_find_quoted_question(tx, message, text), message, *_list_replies(tx, message)]
-    return [fact.id for fact in exchange if fact.retired_at is None]
+    return [*_find_quoted_question(tx, message, text), message, *_list_replies(tx, message)]
 
 
-def describe_hidden(message_ids: list[str]) -> list[str]:
+def list_deleted_elsewhere(tx: Tx, synced_ids: Collection[str]) -> list[str]:
+    """List the facts that make a deleted statement, if a sync has just brought the deletion or one of those facts."""
+    ids = {*synced_ids, *map_learned(tx, synced_ids)}
+    rows = list_stating(tx, ids)
+    stored = {fact_id for fact_id, _, _ in rows}
+    with_first = {statement for _, statement, is_repeat in rows if not is_repeat}
+    deleted = []
+    for fact_id, statement, is_repeat in rows:
+        if fact_id not in ids and not (is_repeat and statement in ids - stored):
+            continue
+        facts = [lookup.get_current(tx, fact_id), *list_repeats(tx, [fact_id])]
+        if not any(map(is_open, facts)) and (statement not in with_first or any(map(_was_retracted, facts))):
+            deleted += [fact.id for fact in facts]
+    return deleted
+
+
+def is_hidden(tx: Tx, message: Fact) -> bool:
+    query = f"SELECT NOT {IS_NOT_HIDDEN} FROM revision AS r WHERE r.fact_id = ? AND r.number = ?"
+    return bool(query_value(tx, query, (message.id, message.revision)))
+
+
+def describe_hidden(message_ids: Collection[str]) -> list[str]:
     """Return the note on the messages that a deletion has hidden, if there are any."""
     if not message_ids:
         return []
-    named = ", ".join(message_ids[:_NAMED_MAX]) + (" and more" if len(message_ids) > _NAMED_MAX else "")
+    named = ", ".join(list(message_ids)[:_NAMED_MAX]) + (" and more" if len(message_ids) > _NAMED_MAX else "")
     return [
         (
             f"Recall, search and learning now omit {format_count(len(message_ids), 'message')} that the text came from"
@@ -64,25 +91,44 @@ def describe_hidden(message_ids: list[str]) -> list[str]:
     ]
 
 
-def _iter_sources(tx: Tx, fact_ids: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield each fact's text and its message's id. An export and import gives the message a new id."""
+def _was_retracted(fact: Fact) -> bool:
+    return fact.retired_at is not None and WITHDRAWN not in (fact.meta or {})
+
+
+def _iter_sources(tx: Tx, fact_ids: Collection[str], gone: set[str]) -> Iterator[tuple[str, Fact]]:
+    """Yield each fact's text and its message, unless the message has been edited since it was read."""
     imported: dict[int, dict[str, str]] = {}
-    rows: list[Any] = tx.execute(_FIRST_REVISIONS, (msgspec.json.encode(list(fact_ids)).decode(),)).fetchall()
-    for project_id, text, source, original_id in rows:
-        if query_value(tx, _IS_IN_PROJECT, (source, project_id)):
-            yield text, source
+    rows: list[Any] = tx.execute(_SOURCES, (_encode_ids(fact_ids),)).fetchall()
+    for project_id, text, source, original_id, read_version in rows:
+        message_id = source
+        if not query_value(tx, _IS_IN_PROJECT, (source, project_id)):  # an export and import gives it a new id
+            if project_id not in imported:
+                pairs: Any = tx.execute(_IMPORTED_MESSAGES, (project_id,))
+                imported[project_id] = dict(pairs)
+            message_id = imported[project_id].get(original_id or source)
+        if message_id is None or message_id in gone:
             continue
-        if project_id not in imported:
-            pairs: Any = tx.execute(_IMPORTED_MESSAGES, (project_id,))
-            imported[project_id] = dict(pairs)
-        if message_id := imported[project_id].get(original_id or source):
-            yield text, message_id
+        message = lookup.get_current(tx, message_id)
+        if original_id is None or (message.meta or {}).get(EDITED_AT) == read_version:
+            yield text, message
+
+
+def _select_answered(tx: Tx, fact_ids: Collection[str]) -> list[str]:
+    """Select the user's messages whose next turn is not among these. Erasing a thread then reads no replies."""
+    rows: list[Any] = tx.execute(_TURNS, (_encode_ids(fact_ids),)).fetchall()
+    places = {(project_id, thread, seq) for project_id, thread, seq, _, _ in rows}
+    return [
+        fact_id
+        for project_id, thread, seq, role, fact_id in rows
+        if role == "user" and (project_id, thread, seq + 1) not in places
+    ]
 
 
 def _list_replies(tx: Tx, message: Fact) -> list[Fact]:
     """List the messages of the assistant's next turn. The user may have sent several before it."""
     replies = []
-    with closing(tx.execute(_IN_THREAD.format(">", "ASC"), (message.project, message.thread, message.seq))) as rows:
+    query = f"{_IN_THREAD} AND r.seq > ? ORDER BY r.seq"
+    with closing(tx.execute(query, (message.project, message.thread, message.seq))) as rows:
         for later in map(lookup.decode_fact, rows):
             if _is_from_assistant(later):
                 replies.append(later)
@@ -92,14 +138,21 @@ def _list_replies(tx: Tx, message: Fact) -> list[Fact]:
 
 
 def _find_quoted_question(tx: Tx, message: Fact, text: str) -> list[Fact]:
-    """Return the assistant's question if the fact took words from it, as when the message is only "Yes"."""
+    """Return the assistant's previous message if the fact has words of its questions, as when the answer is "Yes"."""
     from cortex.memory.search.word_stems import extract_stems  # imported late for fast start-up
 
-    query = _IN_THREAD.format("<", "DESC LIMIT 1")
-    earlier = map(lookup.decode_fact, tx.execute(query, (message.project, message.thread, message.seq)).fetchall())
-    taken = extract_stems(text) - extract_stems(f"user {message.content}")
-    return [fact for fact in earlier if _is_from_assistant(fact) and taken & extract_stems(fact.content)]
+    query = f"{_IN_THREAD} AND r.seq < ? ORDER BY r.seq DESC LIMIT 1"
+    rows = tx.execute(query, (message.project, message.thread, message.seq)).fetchall()
+    for earlier in filter(_is_from_assistant, map(lookup.decode_fact, rows)):
+        questions = " ".join(each for each in split_sentences(earlier.content) if each.endswith(("?", "？")))
+        if (extract_stems(text) - extract_stems(f"user {message.content}")) & extract_stems(questions):
+            return [earlier]
+    return []
 
 
 def _is_from_assistant(message: Fact) -> bool:
     return (message.meta or {}).get("role") == "assistant"
+
+
+def _encode_ids(fact_ids: Collection[str]) -> str:
+    return msgspec.json.encode(list(fact_ids)).decode()

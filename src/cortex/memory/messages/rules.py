@@ -13,7 +13,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import times
-from cortex.memory.facts.application_data import HIDDEN, MESSAGE_ID, MESSAGE_TYPE
+from cortex.memory.facts.application_data import EDITED_AT, MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.model import Fact
 from cortex.memory.versions.replacements import REPLACED_BY, read_link
 
@@ -22,8 +22,7 @@ ROLES = ("user", "assistant")
 # Search looks for a speaker only in this many characters.
 SPEAKER_CHARS_MAX = 40
 
-# The `meta` keys of a message: the time of its last edit, and the sender's minutes ahead of UTC.
-EDITED_AT = "cortex.edited_at"
+# The `meta` key of a message with the sender's minutes ahead of UTC.
 UTC_OFFSET = "cortex.utc_offset"
 # The `meta` key of a learned fact that was retracted because its message changed.
 WITHDRAWN = "cortex.withdrawn"
@@ -39,10 +38,6 @@ FORGOTTEN = "forgotten"
 
 def is_message(fact: Fact) -> bool:
     return fact.thread is not None and (fact.meta or {}).get("role") in ROLES
-
-
-def is_hidden(message: Fact) -> bool:
-    return (message.meta or {}).get(HIDDEN) is True
 
 
 def split_speaker(message: Fact) -> tuple[str, str]:
@@ -83,10 +78,10 @@ def identify_message(project: str, thread: str | None, content: str, meta: str |
 
 
 def complete_edit(before: Fact, after: Fact, now: str) -> Fact:
-    """Keep a revised message's speaker, role, id and flags. A new text is unread again, and is not hidden."""
+    """Keep a revised message's speaker, role, id and zone. A new text gets a time, which makes it unread again."""
     if not is_message(before) or after.thread is None:
         return after
-    own = ("role", MESSAGE_ID, EDITED_AT, UTC_OFFSET, HIDDEN)
+    own = ("role", MESSAGE_ID, EDITED_AT, UTC_OFFSET)
     meta = dict(after.meta or {})
     for name, value in (before.meta or {}).items():
         if name in own:
@@ -99,7 +94,6 @@ def complete_edit(before: Fact, after: Fact, now: str) -> Fact:
         content = f"{label}: " + content.removeprefix(f"{role}: ")
     if content != before.content:
         meta[EDITED_AT] = now
-        meta.pop(HIDDEN, None)
     return structs.replace(after, content=content, meta=meta)
 
 

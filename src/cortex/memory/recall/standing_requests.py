@@ -76,16 +76,16 @@ def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
 
 
 def _read_lasting(source: FactSource, view: TimeView) -> Iterator[tuple[Fact, dict[str, set[frozenset[str]]]]]:
-    """Yield each message with its requests and their subjects, without those that a model found not to last."""
+    """Yield each message with its requests and their subjects, unless a model found that one does not last."""
     messages = _list_messages(source, view, _CUES, _MESSAGE_BYTES_MAX)
     parsed = [(message, dict(read_requests(split_speaker(message)[1]))) for message in messages]
     ids = [message.id for message, own in parsed if own]
     learned = map_preferences(source.tx, messages[0].project, ids) if ids else {}
     for message, own in parsed:
-        if message.id in learned:
-            terms = Wording(" ".join(learned[message.id])).terms
-            own = {sentence: subjects for sentence, subjects in own.items() if terms & Wording(sentence).terms}
-        yield message, own
+        terms = Wording(" ".join(learned.get(message.id, ()))).terms
+        # The message is shown whole, so all its requests must last. The profile has those that do.
+        if message.id not in learned or all(terms & Wording(sentence).terms for sentence in own):
+            yield message, own
 
 
 def read_requests(text: str) -> Iterator[tuple[str, set[frozenset[str]]]]:

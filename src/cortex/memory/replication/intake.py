@@ -20,8 +20,8 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.facts import change_versions, marks
+from cortex.memory.facts.application_data import EDITED_AT
 from cortex.memory.learned.messages import LEARNED_FROM
-from cortex.memory.messages.rules import EDITED_AT
 from cortex.memory.projects import projects
 from cortex.memory.replication import erasures, placement, rule, settle
 

@@ -11,6 +11,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.db.connect import Tx
+from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.filters import Filters
 from cortex.memory.search import collecting
 from cortex.memory.sessions import kept_sessions
@@ -46,13 +47,13 @@ def find_harmless_additions(tx: Tx, shown: CachedAnswer, narrow: Filters, last: 
     """Return the facts added after row `last` if they leave a full-text result unchanged, else None.
 
     A new dialogue turn always invalidates the result, because it changes its neighbours' windows. So does a new
-    session, which may be the latest or match semantically.
+    session, which may be the latest or match semantically, and a record that may hide a message.
     """
     numbers = narrow.find_project_numbers(tx)
     rows: list[Any] = tx.execute(_ADDED, (json.dumps(numbers), last)).fetchall()
     if len(rows) > limits.ADDITIONS_MAX or any(thread is not None for _, _, thread, _ in rows):
         return None
-    if any(kept_sessions.is_saved_session(kind, key) for _, kind, _, key in rows):
+    if any(kind == PROGRESS_TYPE or kept_sessions.is_saved_session(kind, key) for _, kind, _, key in rows):
         return None
     keyed = [row_id for row_id, _, _, key in rows if key is not None]
     # Only the latest value of a key is visible.

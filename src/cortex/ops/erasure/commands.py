@@ -16,12 +16,11 @@ from cortex.memory.erasure import erased_users, erasure, forgotten_lines
 from cortex.memory.facts import marks, team
 from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
-from cortex.memory.learned.source_messages import list_source_ids
 from cortex.memory.state_records import HUB_INFO
 from cortex.memory.versions import histories, moves, versions
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
-from cortex.ops.facts.commands import Erased, FactErased, hide_messages, open_spares, withdraw_facts
+from cortex.ops.facts.commands import Erased, FactErased, open_spares, withdraw_facts
 from cortex.ops.journal import Command, read_ordering
 from cortex.ops.node_state import hub_state
 from cortex.ops.operation import Order
@@ -122,17 +121,6 @@ class SparesOpened(Command[None], frozen=True, kw_only=True, tag="spares_opened"
         open_spares(tx, log, self.fact_ids, leaving=self.fact_ids)
 
 
-class MessagesHidden(Command[None], frozen=True, kw_only=True, tag="messages_hidden"):
-    """The command that hides the messages from which some facts came, before the facts are erased."""
-
-    order: ClassVar[Order] = "gossip"
-
-    message_ids: tuple[str, ...]
-
-    def apply(self, tx: Tx, log: LogAppender) -> None:
-        hide_messages(tx, log, self.message_ids)
-
-
 class ShareForgotten(Command[None], frozen=True, kw_only=True, tag="share_forgotten"):
     """The command that records in the private database that a shared statement was forgotten."""
 
@@ -157,15 +145,6 @@ async def prepare(ctx: Context, fact_ids: Sequence[str]) -> None:
     hash_lines = partial(forgotten_lines.hash_forgotten, key=ctx.node_key, with_proposals=ctx.caller.is_person)
     for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
         await ctx.database.write(partial(hash_lines, fact_ids=fact_ids[start : start + ERASE_BATCH_FACTS]))
-
-
-async def hide_source_messages(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
-    """Hide the messages from which these facts came, unless they are erased too. Return their ids."""
-    message_ids = await ctx.database.read(partial(list_source_ids, fact_ids=fact_ids))
-    for start in range(0, len(message_ids), USER_ERASE_BATCH_FACTS):
-        batch = tuple(message_ids[start : start + USER_ERASE_BATCH_FACTS])
-        await ctx.journal.commit(MessagesHidden(actor=ctx.caller.actor, at=ctx.now(), message_ids=batch))
-    return message_ids
 
 
 async def drop_vote_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:

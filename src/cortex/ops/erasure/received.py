@@ -11,6 +11,7 @@ from cortex.errors import CortexError, NotFound
 from cortex.memory.erasure import erasure, forgotten_lines
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.learned.messages import list_outdated_ids
+from cortex.memory.learned.source_messages import list_deleted_elsewhere
 from cortex.memory.sessions import captured
 from cortex.memory.state_records import DEVICES
 from cortex.memory.versions import histories, moves, versions
@@ -19,6 +20,7 @@ from cortex.ops.erasure import commands, places
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import ErasureOutcome, describe_moved_source
 from cortex.ops.erasure.stores import LocalStore, ServerStore, Stores
+from cortex.ops.facts.hiding import hide_sources
 from cortex.ops.facts.read import ReadHistory
 
 
@@ -89,6 +91,7 @@ async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     if outdated := await ctx.database.read(lambda tx: list_outdated_ids(tx, erasure.select_unerased(tx, fact_ids))):
         withdrawal = commands.OutdatedFactsWithdrawn(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(outdated))
         await ctx.journal.commit(withdrawal)
+    await hide_sources(ctx, await ctx.database.read(partial(list_deleted_elsewhere, synced_ids=fact_ids)))
     return len(erased)
 
 

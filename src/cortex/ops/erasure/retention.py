@@ -22,7 +22,7 @@ from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger.chain import LogAppender
 from cortex.memory.erasure.erasure import select_unerased
 from cortex.memory.facts import lookup
-from cortex.memory.facts.application_data import MESSAGE_TYPE
+from cortex.memory.facts.application_data import EDITED_AT, MESSAGE_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import find_original_id, list_unread_ids, map_learned, omit_kept
 from cortex.memory.messages import queries, rules
@@ -263,7 +263,7 @@ def _build_keep_records(tx: Tx, ctx: Context, ids: list[str]) -> list[write.NewF
             kept = {
                 rules.KEPT: rules.digest_thread(message.thread or ""),
                 rules.SENT_AT: message.valid_from,
-                rules.EDITED_AT: meta.get(rules.EDITED_AT),
+                EDITED_AT: meta.get(EDITED_AT),
             }
             key = rules.KEEP_RECORD_PREFIX + find_original_id(tx, message.id)
             records.append(build_record("Learned facts are kept", key, kept))

@@ -28,6 +28,7 @@ from cortex.ops.erasure.requests import BulkErasure, ErasureRequest, ForgottenFa
 from cortex.ops.facts import read, selection, write
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased
+from cortex.ops.facts.hiding import hide_sources
 from cortex.ops.facts.read import FactHistory, ReadHistory
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.facts.write_guard import require_writable
@@ -155,7 +156,7 @@ class LocalPart(Struct):
         named_ids = self.selected if plan.follows_moves else []
         statements = await ctx.database.read(partial(name_statements, fact_ids=named_ids))
         # Only a fact knows its message, so the messages are hidden first.
-        outcome.hidden_messages += await commands.hide_source_messages(ctx, fact_ids)
+        outcome.hidden_messages += await hide_sources(ctx, fact_ids)
         # While the text exists: drop the reasons of votes, hash the lines for imports, and sample the bytes.
         await commands.prepare(ctx, fact_ids)
         samples = await scrub.take_samples(ctx, fact_ids)
@@ -174,7 +175,7 @@ class LocalPart(Struct):
                 raise NotFound(f"no such fact: {self.selected[0]}", "it may have been forgotten already")
         # Another process may have imported an edit or learned a repeat since the plan.
         late = await ctx.database.read(partial(list_remaining_repeats, erased_ids=named_ids, statements=statements))
-        outcome.hidden_messages += await commands.hide_source_messages(ctx, late)
+        outcome.hidden_messages += await hide_sources(ctx, late)
         results |= await commands.erase_remaining(ctx, [*self.selected, *late], follows_moves=plan.follows_moves)
         self.ids = list(dict.fromkeys([*self.ids, *results]))
         self.store.erased += [*self.patterns, *self.ids]

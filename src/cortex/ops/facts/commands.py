@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from msgspec import Struct, structs
 
+from cortex.base import limits
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
@@ -13,7 +14,6 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.facts import entry_marks, lookup, pins, team
-from cortex.memory.facts.application_data import HIDDEN
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
 from cortex.memory.gate.labels import has_state
@@ -257,40 +257,30 @@ def open_spares(tx: Tx, log: LogAppender, fact_ids: Collection[str], leaving: Co
         replacing.record_again(tx, log, structs.replace(spare, valid_until=None, meta=meta))
 
 
-def hide_messages(tx: Tx, log: LogAppender, message_ids: Iterable[str]) -> None:
-    """Keep these messages out of recall, search and learning. The flag travels with them in a sync or an export."""
-    from cortex.memory.messages import rules  # imported late for fast start-up
-
-    for message_id in message_ids:
-        revisions = lookup.read_history(tx, message_id)
-        if revisions and revisions[-1].retired_at is None and not rules.is_hidden(revisions[-1]):
-            log.split_batch()
-            replacing.record_again(tx, log, rules.add_flag(revisions[-1], HIDDEN))
-
-
-def hide_sources(tx: Tx, log: LogAppender, retracted: list[Fact]) -> list[str]:
-    """Hide the messages from which a user's retracted facts came, and return their ids."""
-    ids = [fact.id for fact in retracted if fact.thread is None and is_user_project(fact.project)]
-    if not ids:
-        return []
-    from cortex.memory.learned.source_messages import list_source_ids  # imported late for fast start-up
-
-    message_ids = list_source_ids(tx, ids)
-    hide_messages(tx, log, message_ids)
-    return message_ids
-
-
-def _retract_repeats(tx: Tx, log: LogAppender, changed: Fact) -> list[Fact]:
-    """Retract and return the repeats of a user's fact that was just retracted or corrected."""
+def _retract_repeats(tx: Tx, log: LogAppender, changed: Fact) -> None:
+    """Retract the repeats of a user's fact that was just retracted or corrected."""
     if changed.thread is not None or not is_user_project(changed.project):
-        return []
+        return
     from cortex.memory.learned.messages import list_repeats  # imported late for fast start-up
 
-    repeats = [repeat for repeat in list_repeats(tx, [changed.id]) if repeat.retired_at is None]
-    for repeat in repeats:
-        log.split_batch()
-        facts.retract(tx, log, repeat.id, None)
-    return repeats
+    for repeat in list_repeats(tx, [changed.id]):
+        if repeat.retired_at is None:
+            log.split_batch()
+            facts.retract(tx, log, repeat.id, None)
+
+
+class Hiding(Struct, frozen=True):
+    """The user's messages that a change hides, the records for those that are not hidden yet, and its notes."""
+
+    message_ids: tuple[str, ...] = ()
+    records: tuple[RevisionContent, ...] = ()
+    notes: list[str] = []
+
+    def apply(self, tx: Tx, log: LogAppender) -> list[str]:
+        for start in range(0, len(self.records), limits.BATCH_FACTS_MAX):
+            log.split_batch()
+            bulk_insert.insert_all_unchecked(tx, log, self.records[start : start + limits.BATCH_FACTS_MAX])
+        return self.notes
 
 
 class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_revised"):
@@ -306,6 +296,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
     is_unchanged: bool = False
     reach: tuple[str, ...] | None = None
     hidden: tuple[str, ...] = ()
+    hiding: Hiding = Hiding()
 
     def apply(self, tx: Tx, log: LogAppender) -> WrittenFact:
         slot = self.new.project, self.new.key, log.ts
@@ -337,6 +328,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         )
         notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
         notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
+        notes += self.hiding.apply(tx, log)
         if has_state(fact, "proposed"):
             from cortex.ops.facts.proposing import describe_waiting  # few facts are proposals
 
@@ -353,6 +345,7 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
     if_revision: int | None
     reach: tuple[str, ...] | None = None
     hidden: tuple[str, ...] = ()
+    hiding: Hiding = Hiding()
 
     def apply(self, tx: Tx, log: LogAppender) -> ChangedFact:
         from cortex.memory.versions import versions  # imported late: a store does not need it
@@ -362,14 +355,11 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         versions.end_shadowed(tx, log, self.fact_id)
         fact = facts.retract(tx, log, self.fact_id, self.if_revision)
         withdraw_learned(tx, log, [fact])
-        hidden_ids = hide_sources(tx, log, [fact, *_retract_repeats(tx, log, fact)])
+        _retract_repeats(tx, log, fact)
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach, hidden=self.hidden))
         notes += team.describe_endings(tx, [fact.id])
-        if hidden_ids:
-            from cortex.memory.learned.source_messages import describe_hidden  # imported late for fast start-up
-
-            notes += describe_hidden(hidden_ids)
+        notes += self.hiding.apply(tx, log)
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 
 

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache, partial
-from typing import Annotated, ClassVar, Literal, NamedTuple
+from typing import Annotated, ClassVar, NamedTuple
 
 from msgspec import Meta, Struct, json, structs
 
@@ -14,7 +14,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory.facts import file_parts, lookup
-from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.application_data import EDITED_AT, PROGRESS_TYPE, RECORD_PERIOD
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned import messages, source_messages
 from cortex.memory.learned.records import LEARNED_TAG
@@ -24,7 +24,8 @@ from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import replacing, write
-from cortex.ops.facts.commands import FactsStored, hide_messages, open_spares
+from cortex.ops.facts.commands import FactsStored, Hiding, open_spares
+from cortex.ops.facts.hiding import plan_hiding
 from cortex.ops.facts.threads import require_user
 from cortex.ops.facts.write import NewFact, StoredFacts
 from cortex.ops.journal import Command
@@ -43,8 +44,8 @@ _WAS_ERASED = (
     " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = f.id)"
 )
 _IS_READABLE = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.fact_id = ? AND r.retired_at IS NULL"
-_FIND_DISMISSED = (
-    f"SELECT r.fact_id {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
+_WAS_RETRACTED = (
+    f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.retired_at > ? AND r.content = ? AND NOT EXISTS"
     " (SELECT 1 FROM revision AS n WHERE n.fact_id = r.fact_id AND n.content = r.content"
     f""" AND (n.retired_at IS NULL OR n.meta ->> '$."{rules.WITHDRAWN}"'))"""
 )
@@ -154,7 +155,7 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
     store: FactsStored
     spares: FactsStored
     # The messages that state a deleted fact again, and their replies.
-    hidden: tuple[str, ...] = ()
+    hiding: Hiding = Hiding()
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         is_unread = set(self.read).issubset(messages.list_unread_ids(tx, self.project, log.ts))
@@ -163,7 +164,7 @@ class MessagesLearned(Command[list[StoredFact]], frozen=True, kw_only=True, tag=
         stored = self.store.apply(tx, log)
         log.split_batch()
         open_spares(tx, log, [spare.id for spare in self.spares.apply(tx, log)])
-        hide_messages(tx, log, self.hidden)
+        self.hiding.apply(tx, log)
         return stored
 
 
@@ -186,7 +187,7 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
     """
     project = require_user(ctx, "learn from messages")
     repeats: list[_Repeat] = []
-    hidden: list[str] = []
+    dismissed: list[Fact] = []
 
     def build(tx: Tx) -> list[NewFact]:
         turns = (_get_fact(tx, ctx, name) for name in request.read)
@@ -194,11 +195,10 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
         wanted = []
         for fact in request.facts:
             message = _get_fact(tx, ctx, fact.message)
-            dismissal = _find_dismissal(tx, ctx, fact.content, message)
-            if dismissal is None:
+            if _was_dismissed(tx, ctx, fact.content, message):
+                dismissed.extend(source_messages.list_exchange(tx, message, fact.content))
+            else:
                 wanted.append(fact)
-            elif dismissal == "deleted":
-                hidden.extend(source_messages.list_exchange_ids(tx, message, fact.content))
         firsts = []
         for first, others in _group_statements(tx, ctx, wanted):
             if first is not None:
@@ -220,7 +220,7 @@ async def store_learned(ctx: Context, request: StoreLearned) -> StoredFacts:
             shown=request.shown,
             store=store,
             spares=write.decide_all(ctx, list(filter(None, spares)), allow_secret=False),
-            hidden=tuple(hidden),
+            hiding=await ctx.database.read(lambda tx: plan_hiding(tx, ctx, dismissed)),
         )
     )
     duplicates = sum(fact.duplicate for fact in stored)
@@ -326,16 +326,14 @@ def _build_spare(tx: Tx, ctx: Context, repeat: _Repeat, new: tuple[RevisionConte
             can_replace = False  # the key's next value would not end the repeat
     if first.source == spare.source:
         return None
-    end = times.from_micros(times.to_micros(str(spare.valid_from)) + 1)
     meta = {**(spare.meta or {}), messages.REPEATS: statement}
     meta.pop(REPLACED_BY, None)
-    spare = structs.replace(spare, valid_until=Deadline(end), meta=meta, replaces=[])
-    if can_replace:
-        return structs.replace(spare, meta={**meta, messages.SPARE: True})
-    key = f"repeated {statement} {spare.source}"
-    return structs.replace(
-        spare, content="Stated again", type=PROGRESS_TYPE, tags=[LEARNED_TAG, PROGRESS_TYPE], key=key
-    )
+    if not can_replace:
+        meta[rules.SENT_AT] = str(spare.valid_from)
+        record = build_record("Stated again", f"repeated {statement} {spare.source}", meta)
+        return structs.replace(record, source=spare.source, tags=[*record.tags, LEARNED_TAG])
+    end = times.from_micros(times.to_micros(str(spare.valid_from)) + 1)
+    return structs.replace(spare, valid_until=Deadline(end), meta={**meta, messages.SPARE: True}, replaces=[])
 
 
 def _has_secret(field: str, value: object) -> bool:
@@ -346,23 +344,20 @@ def _has_secret(field: str, value: object) -> bool:
 
 
 def _describes_message(meta_key: str) -> bool:
-    if meta_key in {rules.UTC_OFFSET, rules.EDITED_AT}:
+    if meta_key in {rules.UTC_OFFSET, EDITED_AT}:
         return False
     return meta_key in {"role", "name", "imported"} or meta_key.startswith("cortex.")
 
 
-def _find_dismissal(tx: Tx, ctx: Context, text: str, message: Fact) -> Literal["deleted", "corrected"] | None:
-    """Return what the user did to a fact with this text after the message was written, if anything."""
+def _was_dismissed(tx: Tx, ctx: Context, text: str, message: Fact) -> bool:
+    """Check whether a fact with this text was forgotten, retracted or corrected after the message was written."""
     from cortex.memory.erasure import forgotten_lines  # imported late for fast start-up
 
     hashed = forgotten_lines.find_by_hash(tx, file_parts.derive_secret(ctx.node_key) or b"", text, "")
     flag = messages.WITH_MESSAGE
     if any(query_value(tx, _WAS_ERASED, (message.project, message.valid_from, one, flag)) for one in hashed):
-        return "deleted"
-    fact_id = query_value(tx, _FIND_DISMISSED, (message.project, message.valid_from, text))
-    if fact_id is None:
-        return None
-    return "corrected" if query_value(tx, _IS_READABLE, (message.project, fact_id)) else "deleted"
+        return True
+    return bool(query_value(tx, _WAS_RETRACTED, (message.project, message.valid_from, text)))
 
 
 def _build_progress(read: list[str], refused: dict[str, int]) -> NewFact:
@@ -374,12 +369,13 @@ def _build_progress(read: list[str], refused: dict[str, int]) -> NewFact:
 
 def build_record(content: str, key: str, meta: dict[str, object]) -> NewFact:
     """Build a record about messages. It ended long ago, so no search or briefing finds it."""
+    valid_from, valid_until = RECORD_PERIOD
     return NewFact(
         content=content,
         type=PROGRESS_TYPE,
         tags=[PROGRESS_TYPE],
         key=key,
         meta=meta,
-        valid_from=Instant("1971-01-01T00:00:00.000001Z"),
-        valid_until=Deadline("1971-01-01T00:00:00.000002Z"),
+        valid_from=Instant(valid_from),
+        valid_until=Deadline(valid_until),
     )

@@ -16,7 +16,7 @@ from cortex.ledger import chain
 from cortex.memory.anchors import stored
 from cortex.memory.checks import fact_texts
 from cortex.memory.facts import change_order, lookup
-from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.facts.application_data import HIDDEN_TAG, PROGRESS_TYPE
 from cortex.memory.gate import gated, pages
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.labels import label_included
@@ -402,7 +402,7 @@ async def list_facts(ctx: Context, request: ListFacts) -> FactPage:
     list_filters = structs.replace(
         list_filters, verdicts=tuple(request.verdicts), pinned=request.pinned, agent=request.agent
     )
-    if request.every and ctx.caller.grant.is_user_view:
+    if request.every and ctx.caller.grant.is_user_view and HIDDEN_TAG not in request.tags:
         list_filters = structs.replace(list_filters, without_tag=PROGRESS_TYPE)
     cursor_state = _decode_cursor(request.cursor)
     request_hash = _hash_request(request, names or ctx.reach.patterns)

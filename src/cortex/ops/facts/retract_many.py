@@ -8,11 +8,12 @@ from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
 from cortex.memory.facts import team
 from cortex.memory.learned.messages import list_repeats
-from cortex.memory.learned.source_messages import describe_hidden, list_source_ids
+from cortex.memory.learned.source_messages import describe_hidden
 from cortex.memory.model import Fact
 from cortex.memory.versions import versions
 from cortex.ops.context import Context
-from cortex.ops.facts.commands import hide_sources, withdraw_learned
+from cortex.ops.facts.commands import withdraw_learned
+from cortex.ops.facts.hiding import hide_sources
 from cortex.ops.facts.selection import (
     SELECTOR_OPTIONS,
     FactSelector,
@@ -43,7 +44,6 @@ class FactsRetracted(Command[None], frozen=True, kw_only=True, tag="facts_retrac
                 versions.end_shadowed(tx, log, fact_id)
                 retracted.append(facts.retract(tx, log, fact_id, None))
         withdraw_learned(tx, log, retracted)
-        hide_sources(tx, log, retracted)
 
 
 class RetractedFacts(Result, frozen=True, kw_only=True):
@@ -85,12 +85,11 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
     _, digest, newest, note, _ = await confirm_selection(ctx, request, ids)
     note = f"{note} {await describe_unselected(ctx, request, ids, believed_only=True)}".strip()
     if request.yes:
+        note = " ".join([note, *describe_hidden(await hide_sources(ctx, ids))]).strip()
         for start in range(0, len(ids), RETRACT_BATCH_FACTS):
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])
             await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
             ctx.progress(start + len(batch), len(ids), "retracting")
-        hidden_ids = await ctx.database.read(lambda tx: list_source_ids(tx, ids))
-        note = " ".join([note, *describe_hidden(hidden_ids)]).strip()
     if await ctx.database.read(lambda tx: team.describe_endings(tx, ids)):
         advice = "run `cortex share --remove ID...` to delete them, then commit and push"
         note = f"{note} The team's files in {team.TEAM_FOLDER} still have the old text: {advice}.".lstrip()

@@ -4,14 +4,15 @@ import base64
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta
+from msgspec import Meta, structs
 
 from cortex.base import limits
 from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
-from cortex.memory.facts.application_data import MESSAGE_ID
+from cortex.memory.facts.application_data import EDITED_AT, MESSAGE_ID
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
+from cortex.memory.learned.source_messages import is_hidden
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import Fact
 from cortex.ops import fields
@@ -94,7 +95,7 @@ async def list_messages(ctx: Context, request: ListMessages) -> MessagePage:
             if len(page) == (request.last or request.limit) or size >= limits.PAGE_BYTES_MAX:
                 cursor = _encode_cursor((backward, (page[-1].seq, page[-1].id)))
                 break
-            page.append(to_thread_message(fact))
+            page.append(structs.replace(to_thread_message(fact), hidden=is_hidden(tx, fact)))
             size += len(fact.content)
         return MessagePage(messages=page[::-1] if backward else page, next=cursor)
 
@@ -170,10 +171,9 @@ def to_thread_message(fact: Fact) -> ThreadMessage:
         thread=fact.thread or "",
         seq=fact.seq or 0,
         created_at=fact.valid_from,
-        edited_at=texts.get(rules.EDITED_AT),
+        edited_at=texts.get(EDITED_AT),
         tags=fact.tags,
         meta={name: value for name, value in meta.items() if name != "role" and not name.startswith("cortex.")},
-        hidden=rules.is_hidden(fact),
     )
 
 

@@ -49,6 +49,7 @@ from cortex.ops.facts.commands import (
     FactRetracted,
     FactRevised,
     FactsStored,
+    Hiding,
     add_position,
     name_position,
 )
@@ -430,6 +431,7 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
             is_unchanged=is_same,
             reach=ctx.reach.patterns,
             hidden=ctx.reach.hidden,
+            hiding=await _plan_correction(ctx, before, after),
         )
         try:
             fact = await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
@@ -479,9 +481,25 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
         if_revision=request.if_revision,
         reach=ctx.reach.patterns,
         hidden=ctx.reach.hidden,
+        hiding=await _plan_hiding(ctx, fact_id),
     )
     retracted = await write_guard.commit_with_warnings(ctx, command)
     return await attach_anchors(ctx, write_guard.add_notes(retracted, notes))
+
+
+async def _plan_correction(ctx: Context, before: Fact, after: RevisionContent) -> Hiding:
+    if before.thread is not None or after.content == before.content:
+        return Hiding()
+    return await _plan_hiding(ctx, before.id)
+
+
+async def _plan_hiding(ctx: Context, fact_id: str) -> Hiding:
+    project = await ctx.database.read(lambda tx: query_value(tx, lookup.PROJECT_OF_FACT, (fact_id,)))
+    if not is_user_project(str(project)):
+        return Hiding()
+    from cortex.ops.facts.hiding import plan_for_statement  # imported late for fast start-up
+
+    return await plan_for_statement(ctx, fact_id)
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):

@@ -280,7 +280,9 @@ async def _check_languages(ctx: Context, name: str) -> Check:
 
 def report_languages(name: str, advice: str | None) -> Check:
     """Suggest the multilingual model. This never fails, because full-text search works in any language."""
-    return _report_ok(name, advice or "no other model to suggest", is_routine=not advice)
+    if advice is None:
+        return _report_routine(name, "no other model to suggest")
+    return Check(name=name, ok=True, found=advice, hint="", warning=True)
 
 
 async def _check_sidecars(ctx: Context, name: str) -> Check:

@@ -5,7 +5,7 @@ They have no SQL, and only send general requests as that user. So a client runs 
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from itertools import chain, groupby
+from itertools import chain, groupby, pairwise
 from typing import Any, Protocol
 
 import msgspec
@@ -13,6 +13,7 @@ import msgspec
 from cortex.base import limits
 from cortex.base.request_base import R, Request
 from cortex.errors import Invalid, NotFound
+from cortex.memory.facts.application_data import HIDDEN_TAG
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
@@ -129,13 +130,19 @@ async def revise(store: UserStore, request: requests.ReviseUserFact) -> WrittenF
 
 @user_operation("retract", "write", {"id": "4f3a9c2e"})
 async def retract(store: UserStore, request: requests.RetractUserFact) -> ChangedFact:
-    """Hide a user's message or fact, but keep its history."""
+    """Hide a user's message or fact, but keep its history.
+
+    A fact's source messages and their replies are hidden too.
+    """
     return await store.call(request.to_general())
 
 
 @user_operation("delete", "write", {"id": "4f3a9c2e"}, slow=True)
 async def delete(store: UserStore, request: requests.DeleteUserFact) -> ForgetReceipt:
-    """Permanently erase one message or fact of a user."""
+    """Permanently erase one message or fact of a user.
+
+    A fact's source messages and their replies are only hidden. The result lists them in `messages`.
+    """
     return await store.call(request.to_general())
 
 
@@ -144,15 +151,18 @@ async def export(store: UserStore, request: requests.ExportUser) -> UserExportPa
     """Export a page of a user's messages and facts.
 
     Includes expired facts, and ends with the retracted ones. A fact that is retracted meanwhile may appear twice.
+    With `history`, a record for each hidden message follows, so that an import hides it again.
     """
     # In this order, a concurrent retraction hides no fact from both lists.
     stage, _, cursor = (request.cursor or "active").partition(":")
-    if stage not in {"active", "retracted"}:
+    stages = ["active", "retracted", "hidden"] if request.history else ["active", "retracted"]
+    if stage not in stages:
         raise Invalid("invalid cursor", "pass the `next` value of the previous page")
     limit = request.limit
+    tags = [HIDDEN_TAG] if stage == "hidden" else []
     while True:
         page = await store.call(
-            ListFacts(every=True, retracted=stage == "retracted", limit=limit, cursor=cursor or None)
+            ListFacts(every=True, retracted=stage == "retracted", tags=tags, limit=limit, cursor=cursor or None)
         )
         facts = await _add_revisions(store, page.facts) if request.history else page.facts
         if facts is not None:
@@ -160,7 +170,7 @@ async def export(store: UserStore, request: requests.ExportUser) -> UserExportPa
         limit = len(page.facts) // 2
     if page.next is not None:
         return UserExportPage(facts=facts, next=f"{stage}:{page.next}")
-    return UserExportPage(facts=facts, next="retracted" if stage == "active" else None)
+    return UserExportPage(facts=facts, next=dict(pairwise(stages)).get(stage))
 
 
 async def export_all(
