@@ -44,11 +44,27 @@ def test_export_without_memories_fails(memory, prefix, tmp_path, texts):
     assert "top_k" in report.files[0].error
 
 
-@pytest.mark.parametrize("options", [[], ["--user-prefix", "users"], ["--user-prefix", "users", "--dry-run"]])
+@pytest.mark.parametrize(
+    "options", [["--format", "mem0"], ["--user-prefix", "users"], ["--user-prefix", "users", "--dry-run"]]
+)
 @pytest.mark.parametrize("text", EXPORTS)
 def test_command_names_the_cause(tmp_path, capsys, text, options):
     assert main(["--db", str(tmp_path / "chat.db"), "import", *write_files(tmp_path, text), *options]) == 1
     assert "top_k" in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize(("text", "code"), [(EMPTY * 3, 1), (EXPORTS[2], 0)])
+def test_plain_import_fails_only_for_the_recipes_empty_lines(tmp_path, text, code):
+    assert main(["--db", str(tmp_path / "chat.db"), "import", *write_files(tmp_path, text)]) == code
+
+
+def test_another_apis_empty_page_does_not_fail_a_folder(tmp_path):
+    folder = tmp_path / "notes"
+    folder.mkdir()
+    write_files(folder, EXPORTS[2])
+    (folder / "deploy.md").write_text("We deploy on Fridays with the blue script.", encoding="utf-8")
+
+    assert main(["--db", str(tmp_path / "chat.db"), "import", str(folder)]) == 0
 
 
 @needs_contract_database

@@ -4,6 +4,7 @@ import asyncio
 import os
 import subprocess
 import sys
+import threading
 import time
 from functools import partial
 
@@ -341,6 +342,89 @@ def test_users_who_always_fail_do_not_delay_the_others(chat):
         assert ["canoe"] in chat.learn()
 
 
+def test_users_who_always_fail_do_not_take_every_retry(chat):
+    add_long_backlog(chat, 2)
+    chat.reply = fail_for("kite")
+    for _ in range(8):
+        chat.learn(after=HOUR)
+    chat.say("ana", "canoe", created_at=times.add_seconds(times.now(), seconds=-DAY))
+    chat.reply = lambda _: 1 / 0
+    chat.learn(after=HOUR)
+    chat.learn()
+    chat.reply = fail_for("kite")
+
+    for _ in range(5):
+        chat.learn(after=HOUR)
+
+    assert chat.list_learned("ana") == ["canoe"]
+
+
+def test_unusable_replies_are_charged_with_their_split_requests(chat):
+    add_long_backlog(chat, 10)
+    chat.reply = lambda _: "Pardon?"
+
+    for _ in range(13):
+        chat.learn()
+    assert chat.read_status().tokens < 70_000
+    assert "backing off until" in chat.find_check().found
+
+    for _ in range(22):
+        chat.learn(after=HOUR)
+    assert chat.read_status().tokens < 333_000
+
+
+def test_users_who_always_fail_leave_most_of_a_small_limit(chat):
+    add_long_backlog(chat, 2)
+    chat.reply = fail_for("kite")
+    for _ in range(23):
+        chat.learn(after=HOUR, learn_daily_tokens=100_000)
+    chat.say("ana", "canoe")
+
+    assert chat.learn(learn_daily_tokens=100_000) == [["canoe"]]
+    assert chat.read_status().tokens < 50_000
+
+
+def close_during_turns(database, folder):
+    """Close a program whose slots all wait for the model."""
+    prompts = []
+
+    async def hang(prompt):
+        prompts.append(prompt)
+        await asyncio.Event().wait()
+
+    with open_host(database, folder, learn=hang, learn_pause_seconds=1) as memory:
+        for _ in range(background.TURNS_MAX):
+            memory.for_user(os.urandom(4).hex()).add("I own kite")
+        wait_until(lambda: len(prompts) == background.TURNS_MAX)
+
+
+def test_closing_during_turns_does_not_stop_the_learning(database, tmp_path):
+    close_during_turns(database, tmp_path)
+    close_during_turns(database, tmp_path)
+
+    with open_host(database, tmp_path) as memory:
+        assert memory.status().message_learning.backs_off_until is None
+
+
+def test_a_server_that_stops_during_turns_leaves_little_debt(chat):
+    async def serve(mock):
+        settings = structs.replace(chat.settings, learn_url=mock.url, learn_model="mock")
+        async with background_learning.learn_in_server(chat.memory._lifetime.app, settings):
+            await asyncio.to_thread(wait_until, lambda: len(mock.prompts) == background.TURNS_MAX)
+
+    for number in range(background.TURNS_MAX):
+        chat.say(f"user{number}", "kite")
+    chat.wait(PAUSE + 1)
+    has_stopped = threading.Event()
+    with serve_replies(lambda _: has_stopped.wait(30) and "{}") as mock:
+        asyncio.run(serve(mock))
+        has_stopped.set()
+    chat.wait(queue.LEASE_SECONDS + 1)
+    run = asyncio.run(background_learning._find_site(chat.memory._lifetime.app)).queue._run
+
+    assert all(asyncio.run(queue.LearningQueue(run, chat.settings).claim_turn()) for _ in range(3))
+
+
 def test_requests_in_flight_are_limited_for_all_processes(chat):
     for number in range(8):
         chat.say(f"user{number}", "kite")
@@ -448,6 +532,24 @@ def test_a_learner_rests_until_the_next_day_once_the_limit_is_nearly_spent(host)
     host.chat.wait(DAY)
     host.run(minutes=1)
     assert host.chat.read_status().users_waiting == 0
+
+
+@needs_postgres
+def test_a_message_during_a_turn_that_lacks_tokens_ends_the_rest(host, monkeypatch):
+    host.run(minutes=1)
+    run_sql(host.url, "UPDATE cortex.learn_day SET tokens = 995000")
+    add_long_backlog(host.chat, 1)
+    charge = queue.LearningQueue.charge
+
+    async def add_first(*arguments):
+        monkeypatch.setattr(queue.LearningQueue, "charge", charge)
+        await asyncio.to_thread(host.chat.say, "ana", "canoe")
+        return await charge(*arguments)
+
+    monkeypatch.setattr(queue.LearningQueue, "charge", add_first)
+    host.run(minutes=15)
+
+    assert host.chat.list_learned("ana") == ["canoe"]
 
 
 def test_a_reply_that_is_stored_during_an_erasure_is_erased_too(tmp_path, monkeypatch):

@@ -1,6 +1,7 @@
 """How the failures of real SDKs are read and charged. Every client talks to a mock on loopback."""
 
 import asyncio
+import json
 import urllib.request
 
 import httpx2
@@ -53,8 +54,8 @@ def ask_urllib(url):
 def ask_through_wrapper(url):
     try:
         return ask_httpx(url)
-    except httpx2.HTTPError:
-        raise RuntimeError("the model failed") from None
+    except httpx2.HTTPError as error:
+        raise RuntimeError("the model failed") from error
 
 
 CLIENTS = [
@@ -107,6 +108,21 @@ def test_a_refused_connection_costs_nothing(tmp_path):
         pass
 
     assert measure_turn(tmp_path, lambda _: ask_httpx(mock.url)) == 0
+
+
+@pytest.mark.parametrize("status", [429, None], ids=["rate limit", "refused connection"])
+def test_an_error_after_a_fallback_is_charged(tmp_path, status):
+    def ask(_):
+        try:
+            return ask_httpx(mock.url if status else closed.url)
+        except httpx2.HTTPError:
+            return json.loads("a paid reply of another model")
+
+    with serve_replies(RawResponse(429)) as mock:
+        with serve_replies() as closed:
+            pass
+
+        assert measure_turn(tmp_path, ask) > 0
 
 
 def measure_turn(folder, function):

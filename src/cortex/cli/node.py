@@ -123,7 +123,7 @@ async def _serve_database(
         extra_sockets = []
         if not mcp_alone:
             stack.enter_context(schedule_backups(settings))
-            stack.enter_context(start_learning(app, settings))
+            await start_learning(app, settings, stack)
             extra_sockets = listen_for_mcp(settings, stack, note)
         authenticator = Authenticator(app)
         site, close_streams = await stack.enter_async_context(
@@ -195,12 +195,11 @@ def schedule_backups(settings: Settings) -> AbstractContextManager[None]:
     return backup_schedule.schedule_backups(settings)
 
 
-def start_learning(memory: "App | PostgresStore", settings: Settings) -> AbstractContextManager[None]:
-    if settings.serve_learn == "off":
-        return nullcontext()
-    from cortex.client.background_learning import learn_in_server  # other servers never import it
+async def start_learning(memory: "App | PostgresStore", settings: Settings, stack: AsyncExitStack) -> None:
+    if settings.serve_learn != "off":
+        from cortex.client.background_learning import learn_in_server  # other servers never import it
 
-    return learn_in_server(memory, settings)
+        await stack.enter_async_context(learn_in_server(memory, settings))
 
 
 def resume_garbage_collection() -> None:

@@ -5,7 +5,7 @@ import logging
 import socket
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import AsyncExitStack, closing
 
 from starlette.types import ASGIApp
 
@@ -91,7 +91,9 @@ async def _serve(
 
     access = AccessLog()
     serve = serve_http2 if http2 else server.serve
-    with traces.enable_tracing() as traced, node.start_learning(store, settings):
+    async with AsyncExitStack() as stack:
+        traced = stack.enter_context(traces.enable_tracing())
+        await node.start_learning(store, settings, stack)
         site = node.add_middleware(_build_router(store, lookups), settings, access, traced)
         await serve(site, settings, listening, on_ready, on_shutdown)
     access.finish()

@@ -127,7 +127,7 @@ async def _serve(
         if number == 0:  # if it dies, its replacement gets the same number
             await node.start_mirror(app, stack)
             stack.enter_context(node.schedule_backups(settings))
-        stack.enter_context(node.start_learning(app, settings))
+        await node.start_learning(app, settings, stack)
         site, close_streams = await stack.enter_async_context(
             node.open_site(app, Authenticator(app, secret), sockets[1:])
         )

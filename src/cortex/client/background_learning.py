@@ -1,8 +1,8 @@
 """Starts the background learning of a server, or of a program that has passed `learn` to `cortex.open`."""
 
 import asyncio
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 from cortex.app import App
 from cortex.base.system.loop_thread import LoopThread
 from cortex.errors import Invalid, Unavailable
-from cortex.learning.background import BackgroundLearner, LearningSite, choose_poll_seconds
+from cortex.learning.background import STOP_SECONDS, BackgroundLearner, LearningSite, choose_poll_seconds
 from cortex.learning.messages import Ask
+from cortex.learning.models import failures
 from cortex.learning.models.choosing import choose_application_model
 from cortex.memory.learned.queue import open_queue
 from cortex.ops.cluster.status import read_status
@@ -30,11 +31,11 @@ def choose_model(settings: Settings, function: Callable[[str], Any] | None) -> A
             "set serve.learn on the server or hub, or call `for_user(id).learn`",
         )
     # A dropped request may be billed, so only another turn, which is charged, repeats it.
-    return choose_application_model(settings, function, repeats_drops=False).ask
+    return choose_application_model(settings, function, failures.RETRIES._replace(repeats_drops=False)).ask
 
 
-@contextmanager
-def learn_in_server(memory: "App | PostgresStore", settings: Settings) -> Iterator[None]:
+@asynccontextmanager
+async def learn_in_server(memory: "App | PostgresStore", settings: Settings) -> AsyncIterator[None]:
     """Learn on the running event loop until the block ends."""
     learner = BackgroundLearner(partial(_find_site, memory), choose_model(settings, None), settings)
     task = asyncio.create_task(learner.run())
@@ -42,6 +43,7 @@ def learn_in_server(memory: "App | PostgresStore", settings: Settings) -> Iterat
         yield
     finally:
         task.cancel()
+        await asyncio.wait([task], timeout=STOP_SECONDS)
 
 
 class ProgramLearner:

@@ -73,7 +73,7 @@ def _detect_text(path: Path, head: str, options: ReadOptions) -> str:
 
 def _identify_json(path: Path, head: str) -> str:
     keys = json_keys.scan_keys(head)
-    if known_programs.is_empty_mem0(head, keys):
+    if known_programs.is_empty_mem0(head):
         return "mem0"
     return "slack" if known_programs.is_slack(head, keys) else known_programs.identify_json(path, keys) or "jsonl"
 

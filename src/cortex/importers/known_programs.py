@@ -145,10 +145,11 @@ def is_slack(head: str, keys: JsonKeys) -> bool:
     return is_listed and all(re.search(sign, head) for sign in _SLACK_SIGNS)
 
 
-def is_empty_mem0(head: str, keys: JsonKeys) -> bool:
-    """Check for mem0's responses for users without memories. Other users may follow later in the file."""
-    is_page = keys.outer <= {"results", "count", "next", "previous"} and not keys.inner
-    return is_page and re.search(r'"results"\s*:\s*\[\s*\]', head) is not None
+def is_empty_mem0(head: str) -> bool:
+    """Check for nothing but mem0's responses for users without memories. `head` may end within one."""
+    empty = '{"results":[]}'
+    text = "".join(head.split())
+    return text.startswith(empty) and empty.startswith(text.replace(empty, ""))
 
 
 def has_notes(keys: JsonKeys) -> bool:

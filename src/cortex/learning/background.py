@@ -4,6 +4,7 @@ import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
@@ -26,6 +27,8 @@ USER_REST_SECONDS_MAX = 3_600
 SLOT_REST_SECONDS_MAX = 240
 # After this many failed turns in a row, a message that gets only unusable replies is set aside.
 FAILURES_BEFORE_SETTING_ASIDE = 8
+# A process that stops waits this long for the database to correct the debt of its turns.
+STOP_SECONDS = 0.5
 # A large backlog takes long to count, so its metrics are updated less often.
 _USERS_COUNTED_PER_SECOND = 5_000
 
@@ -56,7 +59,7 @@ class BackgroundLearner:
 
     async def run(self) -> None:
         slots = [self._repeat(self._learn_next) for _ in range(TURNS_MAX)]
-        await asyncio.gather(*slots, self._repeat(self._publish_metrics))
+        await asyncio.gather(*slots, self._repeat(self._publish_metrics), return_exceptions=True)
 
     async def _repeat(self, step: Callable[[], Awaitable[bool | None]]) -> None:
         """Repeat a step that returns True after a success, False after a failure, and None if it is idle."""
@@ -106,6 +109,10 @@ class BackgroundLearner:
             problems = report.problems
             has_unread = report.messages_left > 0
             has_failed = bool(problems) and has_unread and not report.messages
+        except asyncio.CancelledError:
+            with suppress(CortexError, TimeoutError):  # the estimate remains, as it does if the process is killed
+                await asyncio.wait_for(site.queue.correct_debt(turn.debt, model.tokens), STOP_SECONDS)
+            raise
         except Exception as error:  # noqa: BLE001 - one user's damaged memory must not stop the others
             problems = [_describe_error(error)]
             has_unread = True
@@ -124,7 +131,9 @@ class BackgroundLearner:
             rest = USER_REST_SECONDS_MAX
         await site.queue.end_turn(turn, tokens=model.tokens, has_unread=has_unread, rest_seconds=rest)
         if model.lacks_tokens:  # trying every waiting user would keep the database awake until the next day
-            site.queue.rest()
+            site.queue.rest(turn.wakes)
+        else:
+            site.queue.wake()
         return not (has_failed or model.lacks_tokens)
 
 
@@ -152,7 +161,7 @@ class _MeteredModel:
         except TimeoutError:
             raise make_timeout_error("the model", seconds) from None
         except ProviderError as error:
-            if error.http_status or not error.may_be_billed:
+            if not error.may_be_billed:
                 await self.queue.charge(self.turn, -tokens)
                 self.tokens -= tokens
             raise

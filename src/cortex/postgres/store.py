@@ -10,6 +10,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from anyio import to_thread
 from msgspec import Struct, json, structs
 
 from cortex.app import get_default_actor
@@ -158,7 +159,7 @@ class PostgresStore:
 
     async def _run_queue_statement(self, statement: str, values: dict[str, Any]) -> Rows:
         query = re.sub(r":(\w+)", r"%(\1)s", statement.replace("@", "cortex."))
-        return await asyncio.to_thread(self.connections.fetch, query, values)
+        return await to_thread.run_sync(self.connections.fetch, query, values, abandon_on_cancel=True)
 
     async def _run(self, caller: Caller, request: Request[Any], idempotency_key: str | None = None) -> Any:
         match request:

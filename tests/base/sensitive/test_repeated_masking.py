@@ -51,6 +51,12 @@ def test_add_masks_a_password_that_is_repeated(tmp_path, lines):
     assert fact.content.strip() == "assistant: " + (LOGIN.replace("tulip", "[password removed]") * lines).strip()
 
 
+def test_a_note_is_no_label():
+    text = "postgres://kim:hunter2x9@db is PostgreSQL16, not MySQL"
+
+    assert redact(text, credentials.find(text)) == text.replace("hunter2x9", "[password in a URL removed]")
+
+
 def test_a_password_that_equals_its_user_is_a_default():
     assert credentials.find("user=tulip password=tulip host=db\n" * 2) == ()
 

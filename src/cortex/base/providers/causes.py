@@ -147,8 +147,8 @@ class ProviderError(Unavailable):
 
     @property
     def may_be_billed(self) -> bool:
-        """Whether a model may have read the request."""
-        return self.is_refusal or self.cause in {"dropped", "timeout", "bad_response"}
+        """Whether a model may have read the request. Providers do not bill one that gets an error status."""
+        return not self.http_status and (self.is_refusal or self.cause in {"dropped", "timeout", "bad_response"})
 
 
 class ProviderLabel(NamedTuple):

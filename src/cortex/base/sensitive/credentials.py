@@ -91,7 +91,7 @@ _SEPARATORS = (
 # The value follows its name after a separator, after words (`the password of the database is …`), or directly.
 _VALUE = compile_lazily(
     rf"(?:(?P<sign>{'|'.join(_SEPARATORS)})"
-    r"|(?P<told>(?! removed\])[^.:;=\"'`\n]{0,48}? (?:is|was|to|now)(?: now)?:?)"
+    r"|(?P<told>(?!(?: in a URL)? removed\])[^.:;=\"'`\n]{0,48}? (?:is|was|to|now)(?: now)?:?)"
     r"(?=[ \t]{0,4}\S{0,64}(?:[0-9]|[a-z][A-Z]))"
     r"|(?P<bare>s?[ \t]))"
     r"[ \t]{0,4}+(?P<quote>\\?[\"'`])?(?:(?:[Bb]earer|[Bb]asic|[Tt]oken)[ \t]{1,4}+)?"

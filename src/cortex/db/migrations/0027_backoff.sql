@@ -1,6 +1,6 @@
 -- The back-off of background learning, which all processes share (memory/learned/queue.py).
--- Its one row has the Unix time at which the debt of the failed turns is paid off.
+-- A row has the Unix time at which a debt is paid off: 2 for failed retries, and 1 for the other failed turns.
 CREATE TABLE learn_debt (
-    id      INTEGER PRIMARY KEY CHECK (id = 1),
+    id      INTEGER PRIMARY KEY CHECK (id IN (1, 2)),
     ends_at INTEGER NOT NULL
 ) STRICT;

@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
 
+from cortex.base.providers.retries import RetryPolicy
 from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Invalid, Unavailable
 from cortex.learning.model import ConfiguredModel, LanguageModel
@@ -42,7 +43,7 @@ def choose_model(
 
 
 def choose_application_model(
-    settings: Settings, function: Callable[[str], str | Awaitable[str]] | None, *, repeats_drops: bool = True
+    settings: Settings, function: Callable[[str], str | Awaitable[str]] | None, retries: RetryPolicy | None = None
 ) -> LanguageModel:
     """Return the model for the messages of an application's user. They never go to the developer's coding client."""
     if function is not None:
@@ -51,7 +52,7 @@ def choose_application_model(
         raise Invalid(
             "no model is configured", "set learn.url and learn.model; a Python program can pass a function instead"
         )
-    return _choose_endpoint(settings, settings.learn_url, repeats_drops=repeats_drops)
+    return _choose_endpoint(settings, settings.learn_url, retries)
 
 
 def _choose_installed_client(settings: Settings, folder: Path) -> ClientModel:
@@ -61,7 +62,7 @@ def _choose_installed_client(settings: Settings, folder: Path) -> ClientModel:
     raise Unavailable("cannot find a model", "install Claude Code or Codex, or set learn.url and learn.model")
 
 
-def _choose_endpoint(settings: Settings, url: str, *, repeats_drops: bool = True) -> EndpointModel:
+def _choose_endpoint(settings: Settings, url: str, retries: RetryPolicy | None = None) -> EndpointModel:
     recipient = describe_endpoint(url)
     if settings.learn_model is None:
         raise Invalid(f"no model name is set for {recipient}", "set learn.model or CORTEX_LEARN_MODEL")
@@ -69,4 +70,4 @@ def _choose_endpoint(settings: Settings, url: str, *, repeats_drops: bool = True
     if settings.learn_url is not None and describe_endpoint(settings.learn_url) == recipient:
         url = settings.learn_url
         key = settings.learn_key
-    return EndpointModel(url, settings.learn_model, key, settings.learn_timeout_seconds, repeats_drops)
+    return EndpointModel(url, settings.learn_model, key, settings.learn_timeout_seconds, retries)

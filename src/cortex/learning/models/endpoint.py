@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
 from cortex.base.providers.client import ProviderClient
+from cortex.base.providers.retries import RetryPolicy
 from cortex.base.system import http_post
 from cortex.errors import Invalid
 from cortex.learning.models import failures
@@ -71,7 +72,7 @@ class EndpointModel:
     """`url` is the API's base URL, or that of its chat route."""
 
     def __init__(
-        self, url: str, model: str, key: str | None, timeout_seconds: float, repeats_drops: bool = True
+        self, url: str, model: str, key: str | None, timeout_seconds: float, retries: RetryPolicy | None = None
     ) -> None:
         self.recipient = describe_endpoint(url)
         self.route = ModelRoute(self.recipient, "API key" if key else "no API key", model)
@@ -83,7 +84,7 @@ class EndpointModel:
             key,
             self._label,
             max_bytes=failures.OUTPUT_BYTES_MAX,
-            retries=failures.RETRIES._replace(repeats_drops=repeats_drops),
+            retries=retries or failures.RETRIES,
             optional={"response_format": {"type": "json_object"}},  # the prompt asks for JSON too
         )
 

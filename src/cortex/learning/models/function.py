@@ -12,17 +12,13 @@ from cortex.errors import Invalid, Unavailable
 from cortex.learning.models.failures import require_text
 
 _HINT = "catch the exception inside the function to see its details"
-# The exception classes of Python, httpx, urllib3 and aiohttp, on which SDKs are built. They may not be installed.
-_NETWORK_ERRORS: dict[Cause, set[str]] = {
-    "unreachable": {
-        *("ConnectionRefusedError", "gaierror", "SSLCertVerificationError", "ConnectError", "ConnectTimeout"),
-        *("ConnectTimeoutError", "ClientConnectorError", "ConnectionTimeoutError"),
-    },
-    "timeout": {"TimeoutError", "ReadTimeout"},
-    "dropped": {
-        *("ConnectionResetError", "ReadError", "WriteError", "RemoteProtocolError"),
-        *("ServerDisconnectedError", "ClientPayloadError"),
-    },
+# The exception classes of Python, httpx, urllib3, aiohttp and botocore, on which SDKs are built. They may be absent.
+_NETWORK_ERRORS: dict[Cause, str] = {
+    "unreachable": """ConnectionRefusedError gaierror SSLCertVerificationError ConnectError ConnectTimeout
+        ConnectTimeoutError ClientConnectorError ConnectionTimeoutError EndpointConnectionError""",
+    "timeout": "TimeoutError ReadTimeout",
+    "dropped": """ConnectionResetError ReadError WriteError RemoteProtocolError ServerDisconnectedError
+        ClientPayloadError""",
 }
 
 
@@ -52,7 +48,10 @@ def _explain_failure(error: Exception) -> Unavailable:
     label = ProviderLabel("the model", {"unknown": _HINT})
     detail = f"the model function raised {type(error).__name__}"
     chain = _list_causes(error)
-    network_cause = next(filter(None, map(_identify_network_error, chain)), None)
+    network_cause = _find_network_cause(chain)
+    # An exception that was only being handled cannot make a request free, since the handler may have paid a fallback.
+    if not network_cause and (earlier := _find_network_cause(_list_causes(error, implicit=True))) != "unreachable":
+        network_cause = earlier
     for link in chain:
         if status := _read_status(link):
             cause = identify_cause(status, _read_body(link))
@@ -65,20 +64,25 @@ def _explain_failure(error: Exception) -> Unavailable:
     return Unavailable(detail, _HINT)
 
 
-def _list_causes(error: BaseException) -> list[BaseException]:
-    """List an exception and its causes, outermost first. httpx hides the first cause with `from None`."""
+def _list_causes(error: BaseException, *, implicit: bool = False) -> list[BaseException]:
+    """List an exception and those that it wraps, outermost first. `implicit` adds those that were being handled."""
     chain = [error]
     for link in chain:
-        members = link.exceptions if isinstance(link, BaseExceptionGroup) else ()
-        chain += [cause for cause in (*members, link.__cause__ or link.__context__) if cause and cause not in chain]
+        members = link.exceptions if isinstance(link, BaseExceptionGroup) else link.args
+        causes = (*members, link.__cause__, link.__context__ if implicit else None)
+        chain += [cause for cause in causes if isinstance(cause, BaseException) and cause not in chain]
     return chain
+
+
+def _find_network_cause(chain: list[BaseException]) -> Cause | None:
+    return next(filter(None, map(_identify_network_error, chain)), None)
 
 
 def _identify_network_error(error: BaseException) -> Cause | None:
     if isinstance(error, OSError) and error.errno in {errno.ENETUNREACH, errno.EHOSTUNREACH}:
         return "unreachable"
     classes = {kind.__name__ for kind in type(error).__mro__}
-    return next((cause for cause, names in _NETWORK_ERRORS.items() if names & classes), None)
+    return next((cause for cause, names in _NETWORK_ERRORS.items() if classes.intersection(names.split())), None)
 
 
 def _read_status(error: BaseException) -> int | None:

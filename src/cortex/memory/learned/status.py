@@ -69,7 +69,8 @@ class MessageLearning(Result, frozen=True):
     """The state of background learning from the messages of an application's users.
 
     `users_waiting` may have unread messages, and the last turn failed for `users_failing` of them. `day` is the last
-    day, in UTC, on which a process looked for work. The later fields describe that day.
+    day, in UTC, on which a process looked for work. The next four fields describe that day. Until
+    `backs_off_until`, failed or unfinished turns delay some or all of the users.
     """
 
     users_waiting: int
@@ -80,9 +81,12 @@ class MessageLearning(Result, frozen=True):
     daily_tokens: int
     problems: int
     last_problem: str | None
+    backs_off_until: str | None = None
 
     def describe(self) -> str:
         backlog = f"{format_count(self.users_waiting, 'user')} waiting, {self.users_failing:,} failing"
+        if self.users_waiting and self.backs_off_until:
+            backlog += f", backing off until {self.backs_off_until[:16]}Z"
         problems = (
             f"; {format_count(self.problems, 'problem')}, the last in {self.last_problem}" if self.problems else ""
         )
@@ -91,7 +95,7 @@ class MessageLearning(Result, frozen=True):
     def advise(self, now: str) -> str:
         """Say what to do about failures or an old backlog, if there are any."""
         if self.users_failing:
-            return "fix the cause, which the log also names; each user is then tried again within two hours"
+            return "fix the cause, which the log also names; each user is then tried again after the back-off"
         if self.waiting_since and self.waiting_since < times.add_seconds(now, seconds=-_BACKLOG_SECONDS_MAX):
             return "users have waited for over a day: check that a process is learning, or raise learn.daily_tokens"
         return ""
