@@ -1,5 +1,7 @@
 """The filter that spares an erasure from splitting every text into words."""
 
+from itertools import pairwise
+
 import pytest
 
 from cortex.memory.facts.text_lines import PhraseFilter, split_words
@@ -10,6 +12,7 @@ TEXTS = [
     "Я переехала в Казань",
     "我的iPhone15很好",
     "मेरी बहन दिल्ली में रहती है",
+    "Он сказал: «да»—и ушёл 𐐨𐐩 домой",
 ]
 
 
@@ -25,3 +28,11 @@ def test_text_without_a_phrase_is_rejected():
     phrases = PhraseFilter([split_words("I moved to Porto"), split_words("Я переехала в Казань")])
 
     assert not phrases.may_match("To Porto, I moved")
+    assert not phrases.may_match("В Казань я переехала")
+
+
+def test_phrase_is_found_among_more_letters_than_fit_a_byte():
+    words = [chr(code) + chr(code + 1) for code in range(ord("가"), ord("가") + 400, 2)]
+    phrases = PhraseFilter(list(pairwise(words)))
+
+    assert [pair for pair in pairwise(words) if not phrases.may_match(", ".join(pair))] == []

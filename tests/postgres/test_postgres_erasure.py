@@ -1,4 +1,4 @@
-"""A host keeps its copy of a user through a small erasure, and the image that it then makes has no trace of the text."""
+"""A host keeps its copy of a user through an erasure, and the image that it then makes has no trace of the text."""
 
 import random
 import re
@@ -74,7 +74,7 @@ def list_traces(memory, ana, url):
 
 
 @pytest.mark.parametrize("kind", ERASURES)
-def test_small_erasure_makes_no_host_index_the_user_again(open_ana, row_loads, kind):
+def test_erasure_makes_no_host_index_the_user_again(open_ana, row_loads, kind):
     memory, ana = open_ana()
     ids = add_chats(memory, ana, [])
     _, cached = open_ana()
@@ -119,6 +119,51 @@ def test_image_after_a_large_erasure_has_no_trace_of_the_text(open_ana, database
     finish_indexing(memory)
 
     assert list_traces(memory, ana, database_url) == []
+
+
+def test_image_has_no_trace_of_a_text_in_a_small_index(open_ana, database_url):
+    memory, ana = open_ana()
+    for stripes in range(130):
+        ana.store(f"The zebra has {stripes} stripes")  # facts have no windows, so that index stays small
+    ana.add(["Hello", "Goodbye"], thread="hello")
+    ana.add(["A quokka", "Another quokka"], thread="quokka")
+    ana.add([f"Wombat {secret}" for secret in make_secrets(100)], thread="wombat")
+    finish_indexing(memory)
+
+    for thread in ("wombat", "quokka"):  # the first leaves an index of one page and several levels
+        ana.erase(thread=thread)
+        finish_indexing(memory)
+
+    assert list_traces(memory, ana, database_url) == []
+
+
+def test_erased_text_is_not_returned_before_the_next_image(open_ana, row_loads, monkeypatch):
+    memory, ana = open_ana()
+    add_chats(memory, ana, [])
+    monkeypatch.setattr(memory._lifetime.postgres.indexer, "schedule", lambda project: None)
+    row_loads.clear()
+
+    ana.erase(thread="quokka")
+
+    for query in ("quokka", "quokko"):
+        assert ana.search(query) == []
+        assert "quokka" not in ana.recall(query).text
+    assert row_loads == []
+
+
+@pytest.mark.parametrize("kept_messages", [5, 200])
+def test_copy_is_discarded_after_erasing_most_of_a_user(open_ana, kept_messages):
+    memory, ana = open_ana()
+    ana.add([f"{number} " + "quokka " * 5_000 for number in range(60)], thread="quokka")
+    ana.add([f"The zebra has {stripes} stripes" for stripes in range(kept_messages)], thread="zebra")
+    finish_indexing(memory)
+    copies = memory._lifetime.postgres.transactions.copies
+    before_bytes = copies._count_bytes()
+
+    ana.erase(thread="quokka")
+    finish_indexing(memory)
+
+    assert copies._count_bytes() < before_bytes / 2
 
 
 def test_kept_copy_takes_messages_that_reuse_erased_ids(open_ana):

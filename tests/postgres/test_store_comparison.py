@@ -13,7 +13,7 @@ import pytest
 
 import cortex
 from cortex.base import ids
-from cortex.postgres import images, working_copy
+from cortex.postgres import images
 from cortex.requests import PinFact
 from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY
@@ -201,7 +201,6 @@ def allow_rounding(value):
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 23))])
 def test_random_calls_agree_on_postgres(contract_url, tmp_path, monkeypatch, seed):
     monkeypatch.setattr(images, "IMAGE_REVISIONS_MIN", 10)
-    monkeypatch.setattr(working_copy, "JOINED_ONE_IN", 1)  # so that a small user's copy outlasts most erasures
     # Ids break ties, and those of one millisecond would be in a random order.
     numbers = itertools.count(uuid.UUID(ids.uuid7(0)).int)
     monkeypatch.setattr(ids, "uuid7", lambda _micros: str(uuid.UUID(int=next(numbers))))

@@ -17,7 +17,7 @@ from cortex.db.connect import query_integer
 from cortex.db.migrate import load_migrations
 from cortex.ledger.checkpoint import Signer
 from cortex.postgres.connections import Connection
-from cortex.postgres.tables import ChainRow
+from cortex.postgres.tables import LOG_ID, ChainRow
 from cortex.postgres.working_copy import WorkingCopy
 
 if sys.version_info >= (3, 14):
@@ -32,6 +32,7 @@ IMAGE_BYTES_MAX = 256 << 20
 # An image is replaced after this many new entries, or after this fraction of the user's revisions if that is more.
 _NEW_ENTRIES_MIN = 16
 _NEW_ENTRIES_ONE_IN = 16
+_COUNT_NEW_ERASURES = f"SELECT count(*) FROM transactions WHERE log = {LOG_ID} AND idx >= ? AND kind = 'erase'"
 
 
 class _Image(Struct, array_like=True):
@@ -47,7 +48,8 @@ def is_due(copy: WorkingCopy) -> bool:
     if copy.row is None:
         return False
     size = query_integer(copy.tx, "SELECT ifnull(max(size), 0) FROM ledger_log")  # includes the unsaved entries
-    new_entries = size - (0 if copy.has_foreign_image else copy.row.image_size)
+    loses_image = query_integer(copy.tx, _COUNT_NEW_ERASURES, (copy.row.size,)) > 0
+    new_entries = size - (0 if copy.has_foreign_image or loses_image else copy.row.image_size)
     if new_entries < _NEW_ENTRIES_MIN:
         return False
     revisions = query_integer(copy.tx, "SELECT count(*) FROM revision")

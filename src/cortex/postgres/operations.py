@@ -40,6 +40,7 @@ PARTS_BY_REQUEST: dict[type, tuple[Part, ...]] = {
     pin.PinFact: ALL_PARTS,
     pin.UnpinFact: ALL_PARTS,
 }
+ERASING_REQUESTS = frozenset({requests.EraseUser, ForgetMessages, write.ForgetFact, ForgetFacts})
 ALL_USERS_REQUESTS = frozenset({ListUsers, ExpireMessages, ReadStatus, Diagnose})
 KEY_REQUESTS = frozenset({CreateKey, ListKeys, ReadKeyInfo, RevokeKey})
 

@@ -12,6 +12,7 @@ from cortex.dispatch.idempotency import NOT_SAVED, RequestKey
 from cortex.errors import CortexError
 from cortex.ops.operation import Operation
 from cortex.postgres.connections import Connection, Connections
+from cortex.postgres.operations import ERASING_REQUESTS
 from cortex.postgres.tables import LOG_ID
 from cortex.postgres.working_copy import WorkingCopy
 
@@ -54,8 +55,8 @@ async def write_once(
         if claim is not None and "fact" in kinds and operation.serving.growing:
             _save_response(connection, copy.project, claim, NOT_SAVED)
         raise
-    # The slow writes are the erasures. Even if one finds nothing, a response may quote a text that was not stored.
-    if operation.serving.slow or "erase" in _list_entry_kinds(copy, size):
+    # Even if an erasure finds nothing, a response may quote a text that was not stored.
+    if operation.request in ERASING_REQUESTS or "erase" in _list_entry_kinds(copy, size):
         clear_responses(connection, copy.project)
     if claim is not None:
         _save_response(connection, copy.project, claim, idempotency.encode_response(response))

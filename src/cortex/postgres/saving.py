@@ -29,7 +29,7 @@ _WATCHED_TABLES = frozenset({"revision", *tables.PLAIN_TABLES, *tables.LINK_TABL
 _UNWATCHED_TABLES = frozenset({
     "transactions", "ledger_log", "file_state", "vector", "likeness", "likeness_recent",
     "project", "fact", "ledger_node", "ledger_checkpoint", "embedder", "api_key",
-    "answer_lock", "vector_change", "vector_epoch", "turn_window", "revision_fts_config", "window_fts_config",
+    "answer_lock", "vector_change", "vector_epoch", "turn_window",
     *(f"{index.table}_{name}" for index in (full_text.FACTS, full_text.WINDOWS) for name in ("data", "idx", "docsize")),
 })  # fmt: skip
 _VECTOR_COLUMNS = ("kind", "revision_id", "part_start", "part_end", "scale", "codes")
@@ -104,7 +104,7 @@ class CopySaver:
         self._changes = changes
         self._signer = signer
         # SQLite reuses the ids of deleted rows, so an update with another `rev` is both a removal and an addition.
-        self._erased_ids = [old["id"] for old, _ in changes["revision"] if "rev" in old]
+        self.erased_ids = [old["id"] for old, _ in changes["revision"] if "rev" in old]
 
     def save(self) -> ChainRow:
         """Write all changes, and return the user's new row."""
@@ -119,7 +119,7 @@ class CopySaver:
             entries = f"SELECT {', '.join(ENTRY_COLUMNS)} FROM transactions WHERE log = {LOG_ID} AND idx >= ?"
             self._insert("entry", ENTRY_COLUMNS, self._tx.execute(entries, (self._before.size,)))
             row = self._build_row(written_ids)
-            if self._erased_ids:
+            if self.erased_ids:
                 self._connection.execute("DELETE FROM cortex.image WHERE project = %s", (self._project,))
                 row = structs.replace(row, image_size=0)
             if row.changed_at is None:  # the user is erased
@@ -128,7 +128,7 @@ class CopySaver:
         return row
 
     def _save_revisions(self) -> list[int]:
-        self._delete("revision", "id", self._erased_ids)
+        self._delete("revision", "id", self.erased_ids)
         written_ids = []
         for old, new in self._changes["revision"]:
             if "rev" in new:
@@ -150,9 +150,7 @@ class CopySaver:
     def _save_vectors(self) -> None:
         """Delete the vectors of erased texts, and move the new ones out of the copy."""
         added: list[Any] = self._tx.execute(f"DELETE FROM vector RETURNING {', '.join(_VECTOR_COLUMNS)}").fetchall()
-        self._delete(
-            "vector", "revision_id", list({*self._erased_ids, *(row[1] for row in added)}), f"kind = {PASSAGE}"
-        )
+        self._delete("vector", "revision_id", list({*self.erased_ids, *(row[1] for row in added)}), f"kind = {PASSAGE}")
         self._insert("vector", _VECTOR_COLUMNS, ((*row[:-1], _format_codes(row[-1])) for row in added))
 
     def _delete_window_vectors(self) -> None:
@@ -184,7 +182,7 @@ class CopySaver:
         assert state is not None, "a write starts the chain"
         if state.size == before.size:
             return row
-        if self._erased_ids:
+        if self.erased_ids:
             oldest_message_at, oldest_learned_at = queries.find_oldest_times(tx, None)
         else:
             message_at, learned_at = queries.find_oldest_times(tx, written_ids)

@@ -284,7 +284,7 @@ class PostgresStore:
                 _check_size(copy)
             api_keys.add_key_name(copy.tx, caller.grant)
             response = await self._run_on_copy(caller, operation, request, copy)
-            if operation.serving.slow:  # The slow writes are the erasures.
+            if operation.request in operations.ERASING_REQUESTS:
                 assert copy.row is not None, "the copy is loaded"
                 copy.row = structs.replace(copy.row, has_erasure=True)
             return response
@@ -295,10 +295,7 @@ class PostgresStore:
 
         parts = operations.PARTS_BY_REQUEST[operation.request]
         is_slow = operation.serving.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
-        response = await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
-        if operation.serving.slow:  # Other hosts need a new image, and this one need not load the user to make it.
-            self.indexer.schedule(caller.project)
-        return response
+        return await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
 
     async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
         acting = ACTING_KEY.set(caller.grant.key)

@@ -16,7 +16,7 @@ from cortex.db.connect import query_integer
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import chain, checkpoint
 from cortex.ops.journal import OutcomeUnknown
-from cortex.postgres import signing
+from cortex.postgres import images, signing
 from cortex.postgres.connections import (
     POSTGRES_CONNECTIONS_MAX,
     Connection,
@@ -198,11 +198,13 @@ def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycop
 
 def _commit(connection: Connection, copy: WorkingCopy, changes: Changes, signer: checkpoint.Signer) -> None:
     # Even a retry that changed nothing commits. It then waits for a synchronous standby, as the original would have.
-    row = CopySaver(connection, copy, changes, signer).save()
+    saver = CopySaver(connection, copy, changes, signer)
+    row = saver.save()
     try:
         connection.commit()
     except psycopg.Error as error:
         raise OutcomeUnknown(f"PostgreSQL did not confirm the commit: {describe_error(error)}") from None
     copy.row = row
-    if copy.has_erased_words:
+    # Only making an image removes the erased words from a copy, and a copy never shrinks.
+    if saver.erased_ids and (not images.is_due(copy) or copy.is_mostly_free()):
         copy.clear()

@@ -9,13 +9,12 @@ from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from cortex.base.system import forks
-from cortex.db import migrate, separators, unused_space
+from cortex.db import migrate, unused_space
 from cortex.db.connect import Tx, connect_in_memory, query_integer
 from cortex.db.database import Database
 from cortex.db.writer import Scope
-from cortex.memory.changes.derived_data import JOINED_ONE_IN
 from cortex.postgres.connections import Connection, make_busy_error
-from cortex.postgres.tables import LOG_ID, ChainRow
+from cortex.postgres.tables import ChainRow
 from cortex.retrieval.index import full_text
 from cortex.settings.table import NO_FILE
 
@@ -28,7 +27,7 @@ COPY_IDLE_SECONDS = 300
 USER_WAIT_SECONDS = 30
 # An emptied copy keeps its prepared statements, which cost more than loading a small user.
 _SPARE_COPIES_MAX = 8
-_COUNT_NEW_ERASURES = f"SELECT count(*) FROM transactions WHERE log = {LOG_ID} AND idx >= ? AND kind = 'erase'"
+_INDEXES = (full_text.FACTS.table, full_text.WINDOWS.table)
 
 T = TypeVar("T")
 S = TypeVar("S")
@@ -49,6 +48,8 @@ class WorkingCopy(Database):
         self._reusable = connect_in_memory()
         self.tx = self._reusable
         migrate.create_tables(self.tx)
+        for table in _INDEXES:  # `_purge_index` is much faster
+            self.tx.execute(f"INSERT INTO {table} ({table}, rank) VALUES ('secure-delete', 0)")
         self.tx.execute("DROP TRIGGER learn_user_wrote")  # a load would fire it, so `saving.py` does its work
         self.project = ""
         self.used_at = 0.0
@@ -71,13 +72,11 @@ class WorkingCopy(Database):
         self.parts: set[str] = set()
         self.ignores_image = ignores_image
         self.has_foreign_image = False
-        # Whether the full-text index still has erased words, so that the copy must be discarded after this write.
-        self.has_erased_words = False
 
     def serialize(self) -> bytearray:
         """Return the database's pages, without any trace of the rows that were deleted."""
-        self.tx.execute("SAVEPOINT flushed; RELEASE flushed")  # makes FTS5 write its buffer
-        separators.replace_stale(self.tx, separators.list_stale(self.tx))
+        for table in _INDEXES:
+            _purge_index(self.tx, table)
         return unused_space.serialize_cleared(self.tx)
 
     def deserialize(self, pages: memoryview) -> None:
@@ -88,6 +87,9 @@ class WorkingCopy(Database):
 
     def measure_bytes(self) -> int:
         return query_integer(self.tx, "PRAGMA page_count") * query_integer(self.tx, "PRAGMA page_size")
+
+    def is_mostly_free(self) -> bool:
+        return 2 * query_integer(self.tx, "PRAGMA freelist_count") > query_integer(self.tx, "PRAGMA page_count")
 
     async def read(self, run: Callable[[Tx], T]) -> T:
         return run(self.tx)
@@ -104,22 +106,20 @@ class WorkingCopy(Database):
     async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
         with self.tx, scope(self.tx) as entered:
             result = run(entered)
-        self._speed_up_large_erasure()
-        return result
+        return result  # noqa: RET504 - to mypy, the connection might suppress an error
 
     def close(self) -> None:
         self.tx.close()
         self._reusable.close()
 
-    def _speed_up_large_erasure(self) -> None:
-        """Stop removing erased words from the full-text index once that costs more than loading the user again."""
-        if self.row is None or self.has_erased_words:
-            return
-        erased = query_integer(self.tx, _COUNT_NEW_ERASURES, (self.row.size,))
-        if erased and erased * JOINED_ONE_IN > query_integer(self.tx, "SELECT count(*) FROM revision"):
-            self.has_erased_words = True
-            for index in (full_text.FACTS, full_text.WINDOWS):
-                self.tx.execute(f"INSERT INTO {index.table} ({index.table}, rank) VALUES ('secure-delete', 0)")
+
+def _purge_index(tx: Tx, table: str) -> None:
+    """Remove the words of deleted rows from a full-text index, which only marks them as deleted."""
+    tx.execute(f"INSERT INTO {table} ({table}) VALUES ('optimize')")
+    # FTS5 drops the marks only if it merges into its top level, which `optimize` may not do in a small index.
+    # The structure record ends with two zeros if that level is empty (sqlite.org/fts5.html, 9).
+    if tx.execute(f"SELECT block FROM {table}_data WHERE id = 10").get.endswith(bytes(2)):
+        tx.execute(f"INSERT INTO {table} ({table}) VALUES ('rebuild')")
 
 
 @contextmanager

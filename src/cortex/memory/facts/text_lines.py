@@ -3,10 +3,11 @@
 A line is compared by its words and operators, so wrapping, list markers, emphasis and letter case do not count.
 """
 
+import codecs
 import re
 import unicodedata
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
+from itertools import filterfalse, pairwise
 from typing import NamedTuple
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
@@ -20,8 +21,9 @@ PHRASE_WORDS_MIN = 3
 PHRASE_WORDS_MAX = 60
 _DISTINCT_CHARS_MIN = 16
 # With more phrases than this, `PhraseFilter` would be slower than splitting each text.
-_FILTERED_PHRASES_MAX = 5_000
-_ASCII_RUNS = bytes(code if bytes([code]).isalnum() else ord(" ") for code in range(256))
+_FILTERED_PHRASES_MAX = 50_000
+_ASCII = bytes(range(128)).decode()
+_RUN_BYTES = bytes(code if code >= len(_ASCII) or chr(code).isalnum() else ord(" ") for code in range(256))
 
 _UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
 # These large ranges take milliseconds to compile, so ASCII text avoids them.
@@ -67,20 +69,27 @@ class Line(NamedTuple):
 
 
 class PhraseFilter:
-    """A quick test by runs of ASCII letters and digits. It never rejects a text that has one of the phrases."""
+    """A quick test by runs of letters and digits. It never rejects a text that has one of the phrases."""
 
     def __init__(self, phrases: Collection[Words]) -> None:
-        self._by_longest_run: dict[bytes, list[tuple[frozenset[bytes], bytes]]] = defaultdict(list)
-        self._long_runs: set[bytes] = set()
+        self._by_longest_pair: dict[tuple[bytes, bytes], list[bytes]] = {}
+        self._single_runs: set[bytes] = set()
         self._passes_all = len(phrases) > _FILTERED_PHRASES_MAX
         self._passes_other_scripts = False
         if self._passes_all:
             return
-        for phrase in map(" ".join, phrases):
-            if runs := _split_ascii_runs(phrase):
-                longest = sorted(runs, key=len)[-PHRASE_WORDS_MIN:]
-                self._long_runs.update(longest)
-                self._by_longest_run[longest[-1]].append((frozenset(longest), b" ".join(runs)))
+        texts = list(map(" ".join, phrases))
+        # Bytes are split much faster than text, so ASCII is extended with as many of the phrases' letters as fit.
+        others = sorted(set("".join(filterfalse(str.isascii, texts))).difference(_ASCII))
+        letters = "".join(char for char in others if char.isalnum() and not _UNSPACED_CHARACTER().match(char))
+        self._encoding = codecs.charmap_build((_ASCII + letters)[:256])
+        for phrase in texts:
+            runs = self._split_runs(phrase)
+            if len(runs) > 1:
+                longest = max(pairwise(runs), key=lambda pair: len(pair[0]) + len(pair[1]))
+                self._by_longest_pair.setdefault(longest, []).append(b" ".join(runs))
+            elif runs:
+                self._single_runs.update(runs)
             else:
                 self._passes_other_scripts = True
                 self._passes_all |= phrase.isascii()  # it has only operators
@@ -88,20 +97,20 @@ class PhraseFilter:
     def may_match(self, text: str) -> bool:
         if self._passes_all or (self._passes_other_scripts and not text.isascii()):
             return True
-        runs = _split_ascii_runs(_fold(text))
+        runs = self._split_runs(_fold(text))
+        if not self._single_runs.isdisjoint(runs):
+            return True
         joined = b" ".join(runs)
-        shared = self._long_runs.intersection(runs)
-        return any(
-            longest <= shared and phrase in joined for run in shared for longest, phrase in self._by_longest_run[run]
-        )
+        shared = self._by_longest_pair.keys() & pairwise(runs)
+        return any(phrase in joined for pair in shared for phrase in self._by_longest_pair[pair])
+
+    def _split_runs(self, folded: str) -> list[bytes]:
+        encoded, _ = codecs.charmap_encode(folded, "replace", self._encoding)
+        return encoded.translate(_RUN_BYTES).split()
 
 
 def _fold(text: str) -> str:
     return unicodedata.normalize("NFKC", text).casefold()
-
-
-def _split_ascii_runs(folded: str) -> list[bytes]:
-    return folded.encode(errors="replace").translate(_ASCII_RUNS).split()
 
 
 def split_words(text: str) -> Words:
