@@ -173,7 +173,7 @@ class LearningQueue:
         for day in await self._run(_READ_DAY, {"day": _from_now(-_STATUS_DAYS * _DAY_SECONDS)[:10]}):
             (waiting,) = await self._run(_COUNT_WAITING.format(waiting=self._waiting), {})
             back_offs = await self._read_back_offs()
-            fields = (*waiting, *day, min(back_offs.values(), default=None))
+            fields: tuple[Any, ...] = (*waiting, *day, min(back_offs.values(), default=None))
             return MessageLearning(*fields)
         return None
 
