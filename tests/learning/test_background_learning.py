@@ -302,6 +302,16 @@ def test_an_outage_is_not_charged(chat):
     assert chat.read_status().tokens == 0
 
 
+@pytest.mark.parametrize(("status", "is_charged"), [(200, True), (400, False)])
+def test_a_refusal_is_charged_unless_it_has_an_error_status(chat, status, is_charged):
+    chat.say("ana", "kite")
+    with serve_replies(RawResponse(status, {"error": {"code": "content_filter"}})) as mock:
+        settings = structs.replace(chat.settings, learn_url=mock.url, learn_model="mock")
+        chat.learn(model=background_learning.choose_model(settings, None))
+
+    assert (chat.read_status().tokens > 0) == is_charged
+
+
 def add_long_backlog(chat, users):
     for number in range(users):
         chat.say(f"user{number}", *["kite " + "and a long tail " * 100] * 20)

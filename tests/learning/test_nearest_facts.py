@@ -5,6 +5,7 @@ import re
 import uuid
 
 import pytest
+from learning_hosts import STORES, create_database
 from tests.learning.scripted_model import find_label
 
 import cortex
@@ -12,7 +13,6 @@ from cortex.base import token_count
 from embedders import FaultyEmbedder
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY
-from user_stores import ON_POSTGRES
 
 CHANGES = {
     "The user lives in Graz.": "We moved to Porto last week",
@@ -36,14 +36,10 @@ def replace_old_facts(prompt):
 
 
 @needs_model
-@pytest.mark.parametrize("store", ["local", ON_POSTGRES])
+@pytest.mark.parametrize("store", STORES)
 def test_a_change_replaces_a_fact_with_which_it_shares_no_word(request, tmp_path, store):
-    options = {"home": tmp_path, "embedder_kind": "local", "embedder_folder": MODELS}
-    if store == "local":
-        memory = cortex.open(tmp_path / "a.db", **options)
-    else:
-        memory = cortex.open(request.getfixturevalue("contract_url"), signing_key=SIGNING_KEY, **options)
-    with memory:
+    options = {"home": tmp_path, "embedder_kind": "local", "embedder_folder": MODELS, "signing_key": SIGNING_KEY}
+    with cortex.open(create_database(request, store, tmp_path), **options) as memory:
         ana = memory.for_user(str(uuid.uuid4()))
         for old in CHANGES:
             ana.store(old)

@@ -116,15 +116,17 @@ class ProviderClient:
         body = response.body.decode(errors="replace")
         cause = identify_cause(status, body)
         detail = f"HTTP status {response.status}"
+        # An error in the body of a successful response may still be billed.
+        error_status = None if 200 <= response.status < 300 else response.status
         pause = response.retry_after_seconds
         if pause is None and (delay := _RETRY_DELAY.search(body)):
             pause = float(delay[1])
         if pause is None or cause not in {"rate_limit", "outage"}:
-            return self._label.make_error(cause, detail, status=status)
+            return self._label.make_error(cause, detail, status=error_status)
         pause = min(pause, PROVIDER_PAUSE_SECONDS_MAX)
         self._not_before = max(self._not_before, time.monotonic() + pause)
         self._pause_cause = cause
-        return self._label.make_error(cause, detail, pause, status=status)
+        return self._label.make_error(cause, detail, pause, status=error_status)
 
 
 def _find_failure_status(response: HttpReply) -> int | None:
