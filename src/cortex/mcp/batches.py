@@ -56,7 +56,7 @@ def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
     return batch
 
 
-def apply_rate_limit(sent: JSONRPCMessage | MessageBatch, admit: Callable[[], None]) -> None:
+def apply_rate_limit(sent: object, admit: Callable[[], None]) -> None:
     """Count each request of a batch against its API key's rate limit. The first was counted on arrival."""
     if isinstance(sent, MessageBatch):
         for request_id in sent.request_ids[1:]:

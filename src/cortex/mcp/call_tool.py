@@ -7,8 +7,6 @@ from functools import partial
 from typing import Any
 
 import msgspec
-from mcp.shared.exceptions import MCPError
-from mcp.types import INVALID_PARAMS, CallToolRequestParams
 from msgspec import Struct, structs
 
 from cortex.base import limits, times, token_count
@@ -18,10 +16,9 @@ from cortex.dispatch.invoke import PartialRead
 from cortex.errors import CortexError, Forbidden, Internal
 from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
-from cortex.mcp.jsonrpc import format_error
+from cortex.mcp.calling import Calling, ProtocolError, format_error
 from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.output.result_cache import ResultCache
-from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.recall.briefings import Briefing, limit_briefing
@@ -56,22 +53,20 @@ class _ResultFormat(Struct, frozen=True):
     recall_limit: int | None = None
 
 
-async def call(
-    session: ClientSession, offered: Mapping[str, Operation], calling: Calling, params: CallToolRequestParams
-) -> dict[str, Any]:
-    """Run the tool that `params` names. An unknown tool is a protocol error, and other failures are error results."""
-    tool_name = tools.normalize_tool_name(params.name)
+async def call(session: ClientSession, offered: Mapping[str, Operation], calling: Calling) -> dict[str, Any]:
+    """Run a valid `tools/call` request. An unknown tool is a protocol error, and other failures are error results."""
+    asked_name: str = calling.params["name"]
+    tool_name = tools.normalize_tool_name(asked_name)
     operation = offered.get(tool_name) or tools.find_unlisted(tool_name, session.settings)
     if operation is None:
         names = ", ".join(lists.format_tool_name(name, session.settings) for name in offered)
         advice = tools.explain_missing_set(tool_name, session.settings)
-        message = f"Unknown tool: {params.name[:100]!r}. {advice}Available tools: {names}"
-        raise MCPError(code=INVALID_PARAMS, message=message)
+        raise ProtocolError(f"Unknown tool: {asked_name[:100]!r}. {advice}Available tools: {names}")
     name = lists.format_tool_name(operation.tool_name, session.settings)
     try:
         if session.overload is not None:
             session.overload.refuse_if_overloaded(may_write=operation.effect == "write")
-        values = dict(params.arguments or {})
+        values = dict(calling.params.get("arguments") or {})
         form = _choose_format(session, calling, arguments.take_max_tokens(operation, values))
         tree = arguments.take_tree(operation, values)
         form = structs.replace(form, tree=tree, recall_limit=arguments.take_recall_limit(operation, values))
@@ -82,8 +77,8 @@ async def call(
         return await session.add_corrections(calling, request, result)
     except CortexError as error:
         return _build_error_result(redact.redact_error(error, session.settings))
-    except (MCPError, roots.RootsNeeded):
-        raise
+    except roots.RootsNeeded:
+        return roots.ask_for_roots()
     except Exception:  # log the details, and tell the client only that the call failed
         logger.exception("the tool %s failed", operation.tool_name)
         return _build_error_result(

@@ -12,7 +12,8 @@ from typing import Any
 from cortex.base.quoting import format_label
 from cortex.base.request_base import get_project, replace_projects
 from cortex.errors import Forbidden, Invalid, Unauthenticated, Unavailable
-from cortex.mcp.project import Calling, detect_project
+from cortex.mcp.calling import Calling
+from cortex.mcp.project import detect_project
 from cortex.mcp.session import ClientSession
 from cortex.ops.context import Caller
 from cortex.ops.facts.read import ListFacts
@@ -39,7 +40,10 @@ async def resolve_guesses(
     for name in dict.fromkeys(filter(None, map(get_project, (request, *getattr(request, "facts", ()))))):
         if (caller and name == caller.project) or name in (USER, *(session.grant.reach.patterns or ())):
             continue
-        project = await asyncio.to_thread(_interpret, session, caller, check_name(name))
+        if session.grant.key is None:  # only the owner's guesses are compared with folders
+            project = await asyncio.to_thread(_interpret, session, caller, check_name(name))
+        else:
+            project = _interpret(session, caller, check_name(name))
         if not (project or _PATH.match(name)) or await _exists(session, calling, name, is_read=is_read):
             continue
         if project is None:

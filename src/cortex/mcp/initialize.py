@@ -5,7 +5,7 @@ others to the SDK. A test checks that both give the same response.
 """
 
 import json
-from typing import Any
+from typing import Any, NamedTuple
 
 from cortex.base.version import __version__
 
@@ -72,9 +72,18 @@ _HELLO_KEYS = {"protocolVersion": "protocolVersion", "capabilities": "clientCapa
 _LINE_BYTES_MAX = 64 << 10
 _DEPTH_MAX = 16
 _ID_MAX = 1 << 53
+_INVALID_REQUEST = -32600
 _CLIENT_TEXTS = {"name", "version", "title", "description", "websiteUrl"}
 # Capabilities whose contents are free-form below the second level.
 _OPEN_CAPABILITIES = {"experimental", "extensions"}
+
+
+class ClientInfo(NamedTuple):
+    """What a client says of itself, in its handshake or in a stateless request. `version` is the protocol's."""
+
+    version: str
+    name: str
+    has_roots: bool
 
 
 def compose_instructions(tool_sets: tuple[str, ...], *, is_shared: bool = False) -> str:
@@ -122,18 +131,52 @@ def read_stateless_client_name(request: Any) -> str | None:
     """Return the client's name if this is a valid stateless request without arguments, otherwise None."""
     match request:
         case {"params": {"_meta": dict(meta), **rest}} if not rest and is_id(meta.get("progressToken", 0)):
-            hello = {name: meta.get(_META + key) for name, key in _HELLO_KEYS.items()}
-        case _:
-            return None
-    if len(meta.keys() - {"progressToken"}) != len(hello) or hello["protocolVersion"] != STATELESS_VERSION:
+            client = read_stateless_client(meta) if _is_request(request) else None
+            return client.name if client else None
+    return None
+
+
+def read_stateless_client(meta: dict[str, Any]) -> ClientInfo | None:
+    """Read the `_meta` of a stateless request. Return None unless the SDK is certain to accept it."""
+    hello = {name: meta.get(_META + key) for name, key in _HELLO_KEYS.items()}
+    if len(list_reserved_keys(meta)) != len(hello) or hello["protocolVersion"] != STATELESS_VERSION:
         return None
-    is_valid = _is_initialize(request | {"method": "initialize", "params": hello})
-    return str(meta[f"{_META}clientInfo"]["name"]) if is_valid else None
+    client = read_handshake(hello)
+    return client._replace(version=STATELESS_VERSION) if client else None
+
+
+def list_reserved_keys(meta: dict[str, Any]) -> list[str]:
+    return [key for key in meta if key.startswith(_META)]
+
+
+def read_handshake(params: Any) -> ClientInfo | None:
+    """Read the parameters of `initialize`. Return None unless the SDK is certain to accept them."""
+    if not isinstance(params, dict) or params.keys() != _HELLO_KEYS.keys():
+        return None
+    version = params["protocolVersion"]
+    if not (isinstance(version, str) and _is_client(params["clientInfo"]) and _is_capabilities(params["capabilities"])):
+        return None
+    version = version if version in VERSIONS else VERSIONS[-1]
+    return ClientInfo(version, params["clientInfo"]["name"], "roots" in params["capabilities"])
+
+
+def read_client(line: bytes) -> ClientInfo | None:
+    """Return the client that opens a session with this line. Return None unless the SDK is certain to accept it."""
+    request = read_request(line)
+    if _is_initialize(request):
+        return read_handshake(request["params"])
+    if read_stateless_client_name(request) is None:
+        return None
+    return read_stateless_client(request["params"]["_meta"])
 
 
 def encode_reply(request_id: str | int | None, **outcome: object) -> bytes:
     message = {"jsonrpc": "2.0", "id": request_id} | outcome
     return json.dumps(message, ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
+
+
+def encode_refusal(problem: str) -> bytes:
+    return encode_reply(None, error={"code": _INVALID_REQUEST, "message": problem})
 
 
 def read_client_name(line: bytes) -> str | None:
@@ -160,19 +203,14 @@ def _refuse(constant: str) -> None:
     raise ValueError(f"{constant} is not JSON")
 
 
-def _is_initialize(request: Any) -> bool:
+def _is_request(request: Any) -> bool:
     if not isinstance(request, dict) or request.keys() != {"jsonrpc", "id", "method", "params"}:
         return False
-    if request["jsonrpc"] != "2.0" or request["method"] != "initialize" or not is_id(request["id"]):
-        return False
-    params = request["params"]
-    return (
-        isinstance(params, dict)
-        and params.keys() == {"protocolVersion", "capabilities", "clientInfo"}
-        and isinstance(params["protocolVersion"], str)
-        and _is_client(params["clientInfo"])
-        and _is_capabilities(params["capabilities"])
-    )
+    return request["jsonrpc"] == "2.0" and is_id(request["id"])
+
+
+def _is_initialize(request: Any) -> bool:
+    return _is_request(request) and request["method"] == "initialize" and read_handshake(request["params"]) is not None
 
 
 def is_id(value: Any) -> bool:
@@ -196,7 +234,7 @@ def _is_capability(name: str, value: Any) -> bool:
     if not isinstance(value, dict):
         return False
     if name in _OPEN_CAPABILITIES:
-        return all(isinstance(part, dict) and _is_shallow(part, _DEPTH_MAX) for part in value.values())
+        return all(isinstance(part, dict) and is_shallow(part) for part in value.values())
     if name == "roots":
         return value.keys() <= {"listChanged"} and all(isinstance(part, bool) for part in value.values())
     return all(_has_only_objects(part, _DEPTH_MAX) for part in value.values())
@@ -206,8 +244,8 @@ def _has_only_objects(value: Any, depth: int) -> bool:
     return isinstance(value, dict) and depth > 0 and all(_has_only_objects(part, depth - 1) for part in value.values())
 
 
-def _is_shallow(value: Any, depth: int) -> bool:
+def is_shallow(value: Any, depth: int = _DEPTH_MAX) -> bool:
     if isinstance(value, dict | list):
         parts = value.values() if isinstance(value, dict) else value
-        return depth > 0 and all(_is_shallow(part, depth - 1) for part in parts)
+        return depth > 0 and all(is_shallow(part, depth - 1) for part in parts)
     return True

@@ -20,13 +20,15 @@ from mcp.types import (
 
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.errors import Conflict, CortexError
+from cortex.mcp.calling import format_error
+from cortex.mcp.transports.direct_calls import EncodedResponse
 
 # A two-byte JSON value takes 200 bytes in memory. A full batch of facts has about 100,000 values.
 MCP_VALUES_MAX = 1 << 18
 
-# One message, or the responses to a batch.
-Outgoing = JSONRPCMessage | list[JSONRPCMessage]
-ANSWERS = (JSONRPCResponse, JSONRPCError, list)
+# One message, which may be encoded already, or the responses to a batch.
+Outgoing = JSONRPCMessage | bytes | list[JSONRPCMessage]
+ANSWERS = (JSONRPCResponse, JSONRPCError, EncodedResponse, list)
 
 # A JSON string. It also matches an unclosed one, so that no input is scanned twice.
 _TEXT = re.compile(rb'"(?:[^"\\]++|\\.|(?!))*+"?', re.DOTALL)
@@ -103,14 +105,9 @@ def build_cancelled_response(request_id: RequestId) -> JSONRPCError:
     return JSONRPCError(jsonrpc="2.0", id=request_id, error=ErrorData(code=-32800, message="Request cancelled"))
 
 
-def format_error(error: CortexError) -> str:
-    hint = f" — {error.hint}" if error.hint else ""
-    if error.retry_after_ms is not None:
-        hint += f" (retry in {error.retry_after_ms} ms)"
-    return " ".join(f"{error.kind}: {error.message}{hint}".split())
-
-
 def encode(message: Outgoing) -> bytes:
+    if isinstance(message, bytes):
+        return message
     if isinstance(message, list):
         return b"[" + b",".join(map(encode, message)) + b"]"
     return message.model_dump_json(by_alias=True, exclude_unset=True).encode()

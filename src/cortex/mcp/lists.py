@@ -9,7 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from cortex.mcp.hosts import gets_structured
-from cortex.mcp.initialize import STATELESS_FIELDS, encode_reply, is_id, read_request, read_stateless_client_name
+from cortex.mcp.initialize import (
+    STATELESS_FIELDS,
+    STATELESS_VERSION,
+    ClientInfo,
+    encode_reply,
+    is_id,
+    read_request,
+    read_stateless_client_name,
+)
 from cortex.parts import TOOL_LIST
 from cortex.settings import Settings
 from cortex.settings.value_types import TOOL_PRESETS
@@ -25,13 +33,23 @@ ALWAYS_LOAD = {"anthropic/alwaysLoad": True}
 _INCLUDED = {"trust": ("memory", "trust"), "all": TOOL_PRESETS}
 
 
+def answer_fixed_request(line: bytes, settings: Settings, client: ClientInfo) -> bytes | None:
+    """Return the response line for a list request or a ping, or None to leave the line to the SDK."""
+    if client.version == STATELESS_VERSION:
+        return answer_stateless_list(line, settings)
+    request = read_request(line)
+    if _is_bare_request(request, ("ping",)):
+        return encode_reply(request["id"], result={})
+    return handle_list_request(line, settings, client.name)
+
+
 def handle_list_request(line: bytes, settings: Settings, client_name: str = "") -> bytes | None:
     """Return the response line for a request for a whole list, or None to leave the line to the SDK.
 
     Use it only for a client with full permissions, after a handshake in one of `initialize.VERSIONS`.
     """
     request = read_request(line)
-    if not _is_whole_list(request):
+    if not _is_bare_request(request, METHODS):
         return None
     return encode_reply(request["id"], result=_make_list(request["method"], settings, client_name))
 
@@ -77,11 +95,11 @@ def format_tool_name(tool_name: str, settings: Settings) -> str:
     return tool_name.replace("_", ".", 1) if settings.mcp_tool_names == "dotted" else tool_name
 
 
-def _is_whole_list(request: Any) -> bool:
-    """Check whether a request asks for a list without a cursor. Some clients add a progress token to every request."""
+def _is_bare_request(request: Any, methods: tuple[str, ...]) -> bool:
+    """Check for one of the methods, without parameters. Some clients add a progress token to every request."""
     if not isinstance(request, dict) or not {"jsonrpc", "id", "method"} <= request.keys():
         return False
-    if request["jsonrpc"] != "2.0" or request["method"] not in METHODS or not is_id(request["id"]):
+    if request["jsonrpc"] != "2.0" or request["method"] not in methods or not is_id(request["id"]):
         return False
     rest = {name: value for name, value in request.items() if name not in {"jsonrpc", "id", "method"}}
     return rest in ({}, {"params": {}}) or _is_progress(rest)

@@ -7,7 +7,7 @@ from msgspec import Struct, structs
 from cortex.base.quoting import format_label
 from cortex.base.user_projects import is_user_project
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
-from cortex.mcp.project import Calling
+from cortex.mcp.calling import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.recall.briefings import NOTHING_CLOSE, ONLY_NEAREST, Briefing
 from cortex.ops.facts.projects import ListProjects

@@ -3,17 +3,13 @@
 import asyncio
 import logging
 import os
+import re
 from pathlib import Path
-from typing import Any
 from urllib.parse import unquote, urlsplit
-
-from mcp.server.context import ServerRequestContext
-from mcp.shared.exceptions import MCPError
-from mcp.shared.message import ServerMessageMetadata
-from mcp.types import ListRootsRequest, ListRootsResult
 
 from cortex.app import App
 from cortex.mcp import roots
+from cortex.mcp.calling import Calling
 from cortex.mcp.project_tracker import ProjectTracker
 from cortex.ops.context import Caller
 from cortex.settings import project_detection
@@ -21,7 +17,8 @@ from cortex.settings import project_detection
 MCP_ROOTS_SECONDS = 3
 MCP_FOLDERS_MAX = 64
 
-Calling = ServerRequestContext[Any, Any]
+# Some Windows clients put a path directly after the scheme, so that its drive looks like a host.
+_DRIVE_AS_HOST = re.compile(r"\Afile://(?=[A-Za-z]:)")
 
 logger = logging.getLogger("cortex.mcp.workplace")
 
@@ -58,7 +55,7 @@ class ProjectResolver:
 
     def lacks_roots(self, calling: Calling) -> bool:
         """Check whether the project depends on roots that the server cannot request."""
-        return self.is_stateless and self._is_local and not self.is_project_named and _has_roots(calling)
+        return self.is_stateless and self._is_local and not self.is_project_named and calling.client.has_roots
 
     async def project(self, calling: Calling) -> str:
         """Return the project for a request that names none. Raises RootsNeeded."""
@@ -114,7 +111,7 @@ def detect_project(folder: Path) -> str:
 
 def parse_folder_uri(uri: str) -> Path | None:
     try:
-        parts = urlsplit(uri)
+        parts = urlsplit(_DRIVE_AS_HOST.sub("file:///", uri))
     except ValueError:
         return None
     path = unquote(parts.path)
@@ -125,24 +122,14 @@ def parse_folder_uri(uri: str) -> Path | None:
     return Path(path) if Path(path).is_absolute() else None
 
 
-def _has_roots(calling: Calling) -> bool:
-    capabilities = calling.session.client_capabilities
-    return capabilities is not None and capabilities.roots is not None
-
-
 async def _fetch_root(calling: Calling) -> Path | None:
     """Ask the client for its first root folder. Return None if it has none or does not respond in time."""
-    if not _has_roots(calling):
+    if not calling.client.has_roots:
         return None
     try:
-        listed = await calling.session.send_request(
-            ListRootsRequest(),
-            ListRootsResult,
-            request_read_timeout_seconds=MCP_ROOTS_SECONDS,
-            # Send it within the call's response, since HTTP may have no other channel to the client.
-            metadata=ServerMessageMetadata(related_request_id=calling.request_id),
-        )
-    except (MCPError, ValueError) as error:  # ValueError means a malformed response
-        logger.warning("cannot get the client's roots: %s", error)
+        async with asyncio.timeout(MCP_ROOTS_SECONDS):
+            uris = await calling.list_roots()
+    except (TimeoutError, ValueError) as error:
+        logger.warning("cannot get the client's roots: %s", str(error) or "it did not respond in time")
         return None
-    return next((folder for root in listed.roots if (folder := parse_folder_uri(str(root.uri)))), None)
+    return next(filter(None, map(parse_folder_uri, uris)), None)

@@ -21,8 +21,8 @@ from cortex.base.system.python_command import build_python_command
 from cortex.dispatch.invoke import decode
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import call_tool, check_text, learn_text
-from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, get_client_name, to_protocol_error
+from cortex.mcp.calling import Calling, to_protocol_error
+from cortex.mcp.session import ClientSession, get_client_name
 from cortex.memory.activity.client_names import identify_client
 from cortex.ops.facts.read import list_facts
 from cortex.ops.operation import Request

@@ -25,9 +25,8 @@ from cortex.dispatch.invoke import permit
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.ledger import chain
 from cortex.mcp import call_tool
-from cortex.mcp.jsonrpc import format_error
-from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, to_protocol_error
+from cortex.mcp.calling import Calling, format_error, to_protocol_error
+from cortex.mcp.session import ClientSession
 from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
 from cortex.ops.ledger.ledger import MakeCheckpoint
 from cortex.ops.operation import Request, encode_custom
@@ -40,7 +39,7 @@ _RESOURCE_NOT_FOUND = -32002
 _URI_CHARS_MAX = 2_048
 
 
-async def list_resources(_calling: Calling, _params: PaginatedRequestParams | None) -> ListResourcesResult:
+async def list_resources(_ctx: object, _params: PaginatedRequestParams | None) -> ListResourcesResult:
     about = "The ledger's signed tree head, with which an outside party can verify it."
     return ListResourcesResult(
         resources=[
@@ -49,7 +48,7 @@ async def list_resources(_calling: Calling, _params: PaginatedRequestParams | No
     )
 
 
-async def list_templates(_calling: Calling, _params: PaginatedRequestParams | None) -> ListResourceTemplatesResult:
+async def list_templates(_ctx: object, _params: PaginatedRequestParams | None) -> ListResourceTemplatesResult:
     fact = ResourceTemplate(
         uri_template=f"{_SCHEME}://facts/{{id}}",
         name="fact",
@@ -78,11 +77,11 @@ async def read_resource(
     return ReadResourceResult(contents=[TextResourceContents(uri=uri, mime_type=kind, text=text)])
 
 
-def make_resource_error(calling: Calling, uri: str, error: CortexError) -> MCPError:
+def make_resource_error(calling: Calling, uri: str, error: CortexError) -> Exception:
     """Return the protocol error for a resource. Up to version 2025-11-25, "not found" has its own error code."""
     if not isinstance(error, NotFound):
         return to_protocol_error(error)
-    code = _RESOURCE_NOT_FOUND if calling.protocol_version in HANDSHAKE_PROTOCOL_VERSIONS else INVALID_PARAMS
+    code = _RESOURCE_NOT_FOUND if calling.client.version in HANDSHAKE_PROTOCOL_VERSIONS else INVALID_PARAMS
     return MCPError(code=code, message=format_error(error), data={"uri": uri[:_URI_CHARS_MAX]})
 
 

@@ -6,9 +6,8 @@ only, because this version has no notification for changed roots.
 
 from typing import Any
 
-from mcp.server.context import ServerRequestContext
-from mcp.types import InputRequiredResult, ListRootsRequest
-from mcp.types.version import MODERN_PROTOCOL_VERSIONS
+from cortex.mcp.calling import Calling
+from cortex.mcp.initialize import STATELESS_VERSION
 
 _KEY = "roots"
 # Resource requests name their own project or fact. Other methods do not allow an `input_required` response.
@@ -19,17 +18,15 @@ class RootsNeeded(Exception):
     """The request cannot run until the client has sent its roots. Nothing has been done yet."""
 
 
-def ask_for_roots() -> InputRequiredResult:
-    return InputRequiredResult(input_requests={_KEY: ListRootsRequest()}, request_state=_KEY)
+def ask_for_roots() -> dict[str, Any]:
+    return {"resultType": "input_required", "inputRequests": {_KEY: {"method": "roots/list"}}, "requestState": _KEY}
 
 
-def sends_roots_with_requests(calling: ServerRequestContext[Any, Any]) -> bool:
-    capabilities = calling.session.client_capabilities
-    has_roots = capabilities is not None and capabilities.roots is not None
-    return has_roots and calling.protocol_version in MODERN_PROTOCOL_VERSIONS
+def sends_roots_with_requests(calling: Calling) -> bool:
+    return calling.client.has_roots and calling.client.version >= STATELESS_VERSION
 
 
-def request_roots(calling: ServerRequestContext[Any, Any]) -> list[str] | None:
+def request_roots(calling: Calling) -> list[str] | None:
     """Return the root URIs that came with a request, or None if it needs none. Raises RootsNeeded."""
     if calling.method not in _METHODS:
         return None

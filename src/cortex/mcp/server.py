@@ -3,14 +3,17 @@
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
-from mcp.server.context import CallNext, HandlerResult
+from mcp.server.context import CallNext, HandlerResult, ServerRequestContext
 from mcp.server.lowlevel import Server
 from mcp.shared.exceptions import MCPError
+from mcp.shared.message import ServerMessageMetadata
 from mcp.types import (
     CallToolRequestParams,
     InputRequiredResult,
+    ListRootsRequest,
+    ListRootsResult,
     ListToolsResult,
     NotificationParams,
     PaginatedRequestParams,
@@ -18,13 +21,15 @@ from mcp.types import (
 
 from cortex.base.version import __version__
 from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscriptions, tools
+from cortex.mcp.calling import Calling, ProtocolError
 from cortex.mcp.client_folder import is_team_folder
-from cortex.mcp.project import Calling
 from cortex.mcp.session import ClientSession
 from cortex.memory.gate.audience import OWNER
 
 P = TypeVar("P")
 T = TypeVar("T")
+
+SdkContext: TypeAlias = ServerRequestContext[Any, Any]
 
 
 def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
@@ -32,20 +37,29 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
 
     def bind_session(
         handler: Callable[[ClientSession, Calling, P], Awaitable[T]],
-    ) -> Callable[[Calling, P], Awaitable[T]]:
-        return lambda calling, params: handler(at(calling), calling, params)
+    ) -> Callable[[SdkContext, P], Awaitable[T]]:
+        async def handle(ctx: SdkContext, params: P) -> T:
+            calling = _describe_request(ctx)
+            try:
+                return await handler(at(calling), calling, params)
+            except ProtocolError as error:
+                raise MCPError(code=error.code, message=str(error)) from None
 
-    async def list_tools(calling: Calling, _params: PaginatedRequestParams | None) -> ListToolsResult:
-        session = at(calling)
-        offer = catalog.offer(session.settings, session.grant)
-        return offer.listed if session.gets_structured(calling) else offer.without_output_schemas
+        return handle
 
-    async def call(calling: Calling, params: CallToolRequestParams) -> dict[str, Any]:
-        session = at(calling)
-        return await call_tool.call(session, catalog.offer(session.settings, session.grant), calling, params)
+    async def list_tools(
+        session: ClientSession, calling: Calling, _params: PaginatedRequestParams | None
+    ) -> ListToolsResult:
+        listed = catalog.offer(session.settings, session.grant).listed
+        if not session.gets_structured(calling):
+            listed = [tool | {"outputSchema": None} for tool in listed]
+        return ListToolsResult.model_validate({"tools": listed})
 
-    async def on_roots_changed(calling: Calling, _params: NotificationParams) -> None:
-        at(calling).resolver.on_roots_changed()
+    async def call(session: ClientSession, calling: Calling, _params: CallToolRequestParams) -> dict[str, Any]:
+        return await call_tool.call(session, catalog.offer(session.settings, session.grant), calling)
+
+    async def on_roots_changed(session: ClientSession, _calling: Calling, _params: NotificationParams) -> None:
+        session.resolver.on_roots_changed()
 
     server: Server[Any] = Server(
         initialize.NAME,
@@ -54,7 +68,7 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
         instructions=initialize.INSTRUCTIONS,
         # Arguments are validated when the request is decoded, and none is mirrored in a header.
         get_tool_input_schema=lambda _name: None,
-        on_list_tools=list_tools,
+        on_list_tools=bind_session(list_tools),
         on_list_resources=resources.list_resources,
         on_list_resource_templates=resources.list_templates,
         on_read_resource=bind_session(resources.read_resource),
@@ -66,14 +80,38 @@ def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
     )
     # A handler added this way may return a plain dict. The SDK validates it anyway, so there is no need to build a
     # model.
-    server.add_request_handler("tools/call", CallToolRequestParams, _wrap_with_roots_request(call))
-    server.add_notification_handler("notifications/roots/list_changed", NotificationParams, on_roots_changed)
+    server.add_request_handler("tools/call", CallToolRequestParams, bind_session(call))
+    server.add_notification_handler(
+        "notifications/roots/list_changed", NotificationParams, bind_session(on_roots_changed)
+    )
     # Replace the SDK's middleware, which only creates tracing spans. Cortex starts its own for each operation.
     server.middleware[:] = [partial(_add_instructions, at), _declare_fixed_lists]
     return server
 
 
-async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResult:
+def _describe_request(ctx: SdkContext) -> Calling:
+    hello = ctx.session.client_params
+    capabilities = ctx.session.client_capabilities
+    client = initialize.ClientInfo(
+        ctx.protocol_version,
+        name=hello.client_info.name if hello else "",
+        has_roots=capabilities is not None and capabilities.roots is not None,
+    )
+    report_progress = ctx.session.report_progress if ctx.meta and "progress_token" in ctx.meta else None
+    return Calling(client, ctx.method, ctx.params or {}, ctx.request, partial(_list_roots, ctx), report_progress, ctx)
+
+
+async def _list_roots(ctx: SdkContext) -> list[str]:
+    # Send it within the call's response, since HTTP may have no other channel to the client.
+    metadata = ServerMessageMetadata(related_request_id=ctx.request_id)
+    try:
+        listed = await ctx.session.send_request(ListRootsRequest(), ListRootsResult, metadata=metadata)
+    except MCPError as error:
+        raise ValueError(str(error)) from None
+    return [str(root.uri) for root in listed.roots]
+
+
+async def _declare_fixed_lists(ctx: SdkContext, call_next: CallNext) -> HandlerResult:
     """Declare that the lists never change. The SDK claims otherwise for any server that accepts subscriptions."""
     result = await call_next(ctx)
     if ctx.method == "server/discover" and isinstance(result, dict):
@@ -81,12 +119,14 @@ async def _declare_fixed_lists(ctx: Calling, call_next: CallNext) -> HandlerResu
     return result
 
 
-async def _add_instructions(at: Callable[[Calling], ClientSession], ctx: Calling, call_next: CallNext) -> HandlerResult:
+async def _add_instructions(
+    at: Callable[[Calling], ClientSession], ctx: SdkContext, call_next: CallNext
+) -> HandlerResult:
     """Give each client the instructions for its own tool sets. The SDK has one text for all clients."""
     result = await call_next(ctx)
     if ctx.method in ("initialize", "server/discover") and isinstance(result, dict):
-        with suppress(MCPError):  # headers that the API key does not allow are rejected at the first call
-            session = at(ctx)
+        with suppress(ProtocolError):  # headers that the API key does not allow are rejected at the first call
+            session = at(_describe_request(ctx))
             is_shared = _is_shared(session)
             result["instructions"] = initialize.compose_instructions(session.settings.mcp_tools, is_shared=is_shared)
             if session.resolver.is_stateless:
@@ -101,12 +141,12 @@ def _is_shared(session: ClientSession) -> bool:
 
 
 def _wrap_with_roots_request(
-    handler: Callable[[Calling, P], Awaitable[T]],
-) -> Callable[[Calling, P], Awaitable[T | InputRequiredResult]]:
-    async def handle(calling: Calling, params: P) -> T | InputRequiredResult:
+    handler: Callable[[SdkContext, P], Awaitable[T]],
+) -> Callable[[SdkContext, P], Awaitable[T | InputRequiredResult]]:
+    async def handle(ctx: SdkContext, params: P) -> T | InputRequiredResult:
         try:
-            return await handler(calling, params)
+            return await handler(ctx, params)
         except roots.RootsNeeded:
-            return roots.ask_for_roots()
+            return InputRequiredResult.model_validate(roots.ask_for_roots())
 
     return handle

@@ -7,8 +7,6 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
-from mcp.shared.exceptions import MCPError
-from mcp.types import INTERNAL_ERROR, INVALID_PARAMS
 from msgspec import Struct, structs
 
 from cortex.app import App, sanitize_actor_name
@@ -18,9 +16,9 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.mcp import hosts
 from cortex.mcp.activity_recorder import ActivityRecorder
+from cortex.mcp.calling import Calling, ReportProgress
 from cortex.mcp.connection import McpConnection
-from cortex.mcp.jsonrpc import format_error
-from cortex.mcp.project import Calling, ProjectResolver
+from cortex.mcp.project import ProjectResolver
 from cortex.memory.activity.events import CORRECTION_TOOL
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation, Request
@@ -174,10 +172,9 @@ class ClientSession:
         return result | {"content": [{"type": "text", "text": f"{notice}\n\n{result['content'][0]['text']}"}]}
 
     def gets_structured(self, calling: Calling) -> bool:
-        if calling.meta and calling.meta.get(hosts.STRUCTURED_META) is True:
+        if (calling.params.get("_meta") or {}).get(hosts.STRUCTURED_META) is True:
             return True
-        client = calling.session.client_params
-        return hosts.gets_structured(self.settings, client.client_info.name if client else "")
+        return hosts.gets_structured(self.settings, calling.client.name)
 
     def _get_context(self, app: App, caller: Caller) -> Context:
         if self._last is None or self._last.caller is not caller:
@@ -195,9 +192,9 @@ class ClientSession:
 
 
 async def _call_with_progress(app: App, context: Context, calling: Calling, request: Request[R]) -> R:
-    if not calling.meta or "progress_token" not in calling.meta:
+    if calling.report_progress is None:
         return await app.call(request, context=context)
-    reporter = _Reporter(calling)
+    reporter = _Reporter(calling.report_progress)
     response = await app.call(request, context=replace(context, progress=reporter.report))
     await reporter.finish()
     return response
@@ -249,15 +246,14 @@ def make_owner_identifier(settings: Settings, resolver: ProjectResolver) -> Iden
 
 
 def get_client_name(calling: Calling) -> str:
-    client = calling.session.client_params.client_info.name if calling.session.client_params else ""
-    return sanitize_actor_name(client) if client else _UNKNOWN_CLIENT
+    return sanitize_actor_name(calling.client.name) if calling.client.name else _UNKNOWN_CLIENT
 
 
 class _Reporter:
     """Sends progress notifications, at most one per MCP_PROGRESS_MS. The reported progress never decreases."""
 
-    def __init__(self, calling: Calling) -> None:
-        self._session = calling.session
+    def __init__(self, report_progress: ReportProgress) -> None:
+        self._report_progress = report_progress
         self._loop = asyncio.get_running_loop()
         self._sent_at = 0.0
         self._done = -1
@@ -280,12 +276,6 @@ class _Reporter:
             await asyncio.wait(self._sending)
 
     def _send(self, done: int, total: int, label: str) -> None:
-        task = asyncio.ensure_future(self._session.report_progress(done, total or None, label))
+        task = asyncio.ensure_future(self._report_progress(done, total or None, label))
         self._sending.add(task)
         task.add_done_callback(self._sending.discard)
-
-
-def to_protocol_error(error: CortexError) -> MCPError:
-    """Convert an error to a protocol error. Unlike tools, resources and prompts have no error results."""
-    is_server_fault = error.kind in {"internal", "corrupt", "unavailable"}
-    return MCPError(code=INTERNAL_ERROR if is_server_fault else INVALID_PARAMS, message=format_error(error))

@@ -20,8 +20,8 @@ from mcp.types import (
 
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.mcp import resources
-from cortex.mcp.project import Calling
-from cortex.mcp.session import ClientSession, to_protocol_error
+from cortex.mcp.calling import Calling, to_protocol_error
+from cortex.mcp.session import ClientSession
 
 # The maximum number of subscriptions per client, and the polling interval.
 MCP_WATCHED_MAX = 100
@@ -90,8 +90,10 @@ async def subscribe(session: ClientSession, calling: Calling, params: SubscribeR
     if session.resolver.is_stateless:
         hint = "connect over WebSocket, or use protocol version 2026-07-28"
         raise to_protocol_error(Invalid("a server with several workers cannot notify this session", hint))
+    assert calling.sdk_context is not None, "only tool calls bypass the SDK"
+    notify = calling.sdk_context.session.send_resource_updated
     try:
-        await _get_subscriptions(session).add(calling, str(params.uri), calling.session.send_resource_updated)
+        await _get_subscriptions(session).add(calling, str(params.uri), notify)
     except CortexError as error:
         raise resources.make_resource_error(calling, str(params.uri), error) from None
     return EmptyResult()
@@ -105,6 +107,7 @@ async def unsubscribe(session: ClientSession, _calling: Calling, params: Unsubsc
 async def listen(
     session: ClientSession, calling: Calling, params: SubscriptionsListenRequestParams
 ) -> SubscriptionsListenResult:
+    assert calling.sdk_context is not None, "only tool calls bypass the SDK"
     # Each client gets its own bus. A shared bus would notify it of changes that it is not allowed to see.
     bus = InMemorySubscriptionBus()
     subscriptions = Subscriptions(session)
@@ -116,7 +119,7 @@ async def listen(
         for uri in params.notifications.resource_subscriptions or ():
             with suppress(Invalid):  # treat an invalid URI as a resource that never changes
                 await subscriptions.add(calling, str(uri), notify)
-        return await ListenHandler(bus)(calling, params)
+        return await ListenHandler(bus)(calling.sdk_context, params)
     except CortexError as error:
         raise to_protocol_error(error) from None
     finally:

@@ -2,9 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from functools import cache, cached_property
-from typing import TYPE_CHECKING
-
-from mcp.types import ListToolsResult, Tool, ToolAnnotations
+from typing import TYPE_CHECKING, Any
 
 from cortex.dispatch import catalog
 from cortex.dispatch.invoke import is_permitted
@@ -49,12 +47,8 @@ class ToolList(Mapping[str, Operation]):
         return sum(name in self for name in self._names)
 
     @cached_property
-    def listed(self) -> ListToolsResult:
-        return ListToolsResult(tools=[describe_tool(operation, self._settings) for operation in self.values()])
-
-    @cached_property
-    def without_output_schemas(self) -> ListToolsResult:
-        return ListToolsResult(tools=[tool.model_copy(update={"output_schema": None}) for tool in self.listed.tools])
+    def listed(self) -> list[dict[str, Any]]:
+        return [describe_tool(operation, self._settings) for operation in self.values()]
 
 
 class ToolCatalog:
@@ -107,7 +101,7 @@ def normalize_tool_name(name: str) -> str:
     return name.replace(".", "_")
 
 
-def describe_tool(operation: Operation, settings: Settings) -> Tool:
+def describe_tool(operation: Operation, settings: Settings) -> dict[str, Any]:
     from cortex.mcp.tool_texts import CODE_TOOL_TEXTS, META_FILTER, TOOL_TEXTS  # a call may not need its imports
 
     assert operation.mcp is not None
@@ -122,21 +116,21 @@ def describe_tool(operation: Operation, settings: Settings) -> Tool:
     if reads and "meta" in arguments["properties"]:
         # A free-form object cannot be listed, and a call may pass any object as JSON text.
         arguments["properties"]["meta"] = {"type": "string", "description": META_FILTER}
-    return Tool(
-        name=format_tool_name(operation.tool_name, settings),
-        title=operation.mcp.title,
-        description=text.description if text else operation.about,
-        input_schema=_build_input_schema(arguments, text),
-        output_schema=json_schema.build_response_schema(operation.response),
-        annotations=ToolAnnotations(
-            title=operation.mcp.title,
-            read_only_hint=reads,
-            destructive_hint=operation.destructive,
-            idempotent_hint=reads or operation.mcp.idempotent,
-            open_world_hint=False,
-        ),
-        _meta=ALWAYS_LOAD if operation.request in TOOL_TEXTS and should_mark_default_tools(settings) else None,
-    )
+    return {
+        "name": format_tool_name(operation.tool_name, settings),
+        "title": operation.mcp.title,
+        "description": text.description if text else operation.about,
+        "inputSchema": _build_input_schema(arguments, text),
+        "outputSchema": json_schema.build_response_schema(operation.response),
+        "annotations": {
+            "title": operation.mcp.title,
+            "readOnlyHint": reads,
+            "destructiveHint": operation.destructive,
+            "idempotentHint": reads or operation.mcp.idempotent,
+            "openWorldHint": False,
+        },
+        "_meta": ALWAYS_LOAD if operation.request in TOOL_TEXTS and should_mark_default_tools(settings) else None,
+    }
 
 
 def _build_input_schema(full_schema: json_schema.Schema, text: "ToolText | None") -> json_schema.Schema:

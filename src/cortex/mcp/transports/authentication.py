@@ -16,10 +16,11 @@ from starlette.types import Scope
 from cortex.app import App
 from cortex.base import metrics
 from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable
+from cortex.mcp.calling import Calling
 from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
 from cortex.mcp.initialize import STATELESS_VERSION
 from cortex.mcp.lists import list_offered_presets
-from cortex.mcp.project import Calling, ProjectResolver
+from cortex.mcp.project import ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
@@ -69,6 +70,11 @@ class IncomingMessage:
         """The client's session. It is created lazily, since most messages belong to an existing one."""
         assert self._open_session is not None, "the authenticator supplies open_session"
         return self._open_session(self)
+
+    @property
+    def has_session(self) -> bool:
+        """Whether the message is for Cortex's own tools. The transports can also carry another server of the SDK."""
+        return self._open_session is not None
 
     def leave(self) -> None:
         if "session" in vars(self):

@@ -2,9 +2,9 @@
 
 from cortex.app import App
 from cortex.errors import CortexError
-from cortex.mcp.project import Calling
+from cortex.mcp.calling import Calling, to_protocol_error
 from cortex.mcp.server import build
-from cortex.mcp.session import ClientSession, to_protocol_error
+from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.authentication import ApiKeyAuthenticator, get_incoming
 from cortex.mcp.transports.http import McpHttpApp
 from cortex.server.authentication import Authenticator

@@ -6,23 +6,23 @@ session of its own. The id needs no signature, because it holds only values that
 
 import base64
 import secrets
-from collections.abc import Iterator
+from collections.abc import Coroutine, Iterator
 from functools import partial
 from typing import Annotated, Any
 
 import anyio
 import msgspec
 from mcp.server.connection import Connection
-from mcp.types import JSONRPCMessage, JSONRPCRequest
+from mcp.types import JSONRPCRequest
 from msgspec import Meta, Struct
 from starlette.types import Receive, Scope, Send
 
-from cortex.errors import Invalid
+from cortex.errors import CortexError, Invalid
 from cortex.mcp import initialize
-from cortex.mcp.batches import MessageBatch
 from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import IncomingMessage
-from cortex.mcp.transports.http_sessions import SESSION, HttpSession, HttpSessions, make_no_session_error
+from cortex.mcp.transports.direct_calls import ToolCall
+from cortex.mcp.transports.http_sessions import SESSION, HttpSession, HttpSessions, Sent, make_no_session_error
 from cortex.mcp.transports.session_streams import CallStream
 from cortex.mcp.transports.websocket_sse import MCP_FINISH_SECONDS
 
@@ -47,9 +47,16 @@ class StatelessSessions(HttpSessions):
         else:  # there is no stream of notifications, and nothing to end
             await http_body.answer(send, 405, headers=[(b"allow", b"POST")])
 
+    def _find_client(self, incoming: IncomingMessage) -> initialize.ClientInfo | None:
+        try:
+            handshake = _decode_id(incoming.headers.get(SESSION))
+        except CortexError:  # `_take` reports it, unless this is a handshake
+            return None
+        return initialize.ClientInfo(handshake.version, handshake.client_name, handshake.has_roots)
+
     async def _take(
         self,
-        message: JSONRPCMessage | MessageBatch,
+        message: Sent,
         incoming: IncomingMessage,
         receive: Receive,
         send: Send,
@@ -63,16 +70,23 @@ class StatelessSessions(HttpSessions):
         incoming.stateless_connection = handshake.connection
         session = HttpSession(incoming, base64.urlsafe_b64encode(msgspec.msgpack.encode(handshake)).decode())
         connection = self._connections.begin(incoming, partial(self._end, session))
-        client = {"name": handshake.client_name, "version": ""}
-        capabilities: dict[str, Any] = {"roots": {}} if handshake.has_roots else {}
-        sdk_connection = Connection.from_envelope(handshake.version, client, capabilities)
-        self._start(session, connection, session.channel.resume_session(self._server, self._state, sdk_connection))
+        if isinstance(message, ToolCall):
+            self._open[session] = connection
+        else:
+            self._start(session, connection, self._resume(session, handshake))
         try:
             await self._answer(session, message, incoming, receive, send, streams=streams)
             with anyio.move_on_after(MCP_FINISH_SECONDS):  # a broken stream does not cancel its call
+                await session.direct.drain()
                 await session.channel.drain()
         finally:
             self._end(session)
+
+    def _resume(self, session: HttpSession, handshake: _Handshake) -> Coroutine[Any, Any, None]:
+        client = {"name": handshake.client_name, "version": ""}
+        capabilities: dict[str, Any] = {"roots": {}} if handshake.has_roots else {}
+        connection = Connection.from_envelope(handshake.version, client, capabilities)
+        return session.channel.resume_session(self._server, self._state, connection)
 
     def _name_events(self, session: HttpSession, call: CallStream) -> Iterator[str] | None:
         """Send no event ids, since a stream cannot be resumed."""

@@ -8,7 +8,7 @@ import asyncio
 import secrets
 from collections.abc import Coroutine, Iterator, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 
 import anyio
 from mcp.server.lowlevel import Server
@@ -17,10 +17,11 @@ from mcp.types import JSONRPCError, JSONRPCMessage, JSONRPCRequest, JSONRPCRespo
 from starlette.types import Receive, Scope, Send
 
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
-from cortex.mcp import batches, jsonrpc
+from cortex.mcp import batches, initialize, jsonrpc
 from cortex.mcp.batches import MessageBatch
-from cortex.mcp.transports import http_body
+from cortex.mcp.transports import direct_calls, http_body
 from cortex.mcp.transports.authentication import IncomingMessage, McpAuthenticator, OpenConnection, OpenConnections
+from cortex.mcp.transports.direct_calls import DirectCalls, ToolCall
 from cortex.mcp.transports.http_body import EventStream, Outbox
 from cortex.mcp.transports.sdk_stream import Channel
 from cortex.mcp.transports.session_streams import CallStream, NotificationStreams, ResumableCalls
@@ -36,6 +37,8 @@ VERSION = "mcp-protocol-version"
 # Clients of this version expect an event with an id and no data. Older clients would try to parse it.
 _EMPTY_EVENTS_VERSION = "2025-11-25"
 
+Sent: TypeAlias = JSONRPCMessage | MessageBatch | ToolCall
+
 
 class HttpSession:
     """One client's session: its channel to the server, and the streams of its pending requests."""
@@ -44,17 +47,24 @@ class HttpSession:
         self.id = session_id
         self.incoming = incoming
         self.channel = Channel(self._deliver)
+        self.direct = DirectCalls(lambda: incoming.session, self._deliver_directly)
+        # If this is None, the SDK gets every message.
+        self.client: initialize.ClientInfo | None = None
         self.notifications = NotificationStreams()
         self.resumable = ResumableCalls()
         self._waiting: dict[RequestId, CallStream] = {}
 
-    async def ask(self, request: JSONRPCRequest, incoming: IncomingMessage) -> CallStream:
+    async def ask(self, request: JSONRPCRequest | ToolCall, incoming: IncomingMessage) -> CallStream:
         """Submit a request. Raises Conflict for a reused id, and NotFound if the session has ended."""
         if request.id in self._waiting:
             raise jsonrpc.make_id_in_use_error(request.id)
         call = self._waiting[request.id] = CallStream()
         try:
-            await self.submit(request, incoming, partial(self._on_unanswered, request.id))
+            if isinstance(request, ToolCall):
+                task = await self.direct.start(request, incoming.join_session(self.incoming))
+                task.add_done_callback(partial(self._answer_if_cancelled, request.id))
+            else:
+                await self.submit(request, incoming, partial(self._on_unanswered, request.id))
         except BaseException:
             self._forget([request.id])
             raise
@@ -83,6 +93,11 @@ class HttpSession:
 
     async def submit(self, message: JSONRPCMessage, incoming: IncomingMessage, unanswered: Any = None) -> None:
         """Submit a message. Raises NotFound if the session has ended."""
+        if not isinstance(message, JSONRPCRequest):
+            if parsed := direct_calls.read_message(jsonrpc.encode(message)):
+                self.direct.observe(parsed)
+        elif message.method == "initialize" and incoming.has_session:
+            self.client = initialize.read_handshake(message.params)
         metadata = ServerMessageMetadata(
             request_context=incoming.join_session(self.incoming), on_request_unanswered=unanswered
         )
@@ -93,6 +108,7 @@ class HttpSession:
 
     def close(self) -> None:
         self.channel.close()
+        self.direct.close()
         self.incoming.leave()
         self.notifications.close()
         for call in self._waiting.values():
@@ -113,6 +129,16 @@ class HttpSession:
             stream = self.notifications if related is None else self._waiting.get(related)
         if stream is not None:
             stream.put(message)
+
+    async def _deliver_directly(self, request_id: RequestId, message: bytes) -> None:
+        if call := self._waiting.get(request_id):
+            call.put(message)
+        if isinstance(message, jsonrpc.ANSWERS):
+            self._forget([request_id])
+
+    def _answer_if_cancelled(self, request_id: RequestId, task: asyncio.Task[None]) -> None:
+        if task.cancelled() and (call := self._waiting.pop(request_id, None)):
+            call.put(jsonrpc.build_cancelled_response(request_id))
 
     async def _on_unanswered(self, request_id: RequestId) -> None:
         await self._deliver(SessionMessage(jsonrpc.build_cancelled_response(request_id)))
@@ -154,13 +180,19 @@ class HttpSessions:
             await http_body.answer(send, 415)
             return
         with BodyBudget() as body:
-            message = batches.read_message_or_batch(await http_body.read(receive, body))
+            data = await http_body.read(receive, body)
+            call = direct_calls.read_call(direct_calls.read_message(data), self._find_client(incoming))
+            message = call or batches.read_message_or_batch(data)
             batches.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
             await self._take(message, incoming, receive, send, streams=http_body.EVENTS in accepted)
 
+    def _find_client(self, incoming: IncomingMessage) -> initialize.ClientInfo | None:
+        session = self._sessions_by_id.get(incoming.headers.get(SESSION, ""))
+        return session.client if session else None
+
     async def _take(
         self,
-        message: JSONRPCMessage | MessageBatch,
+        message: Sent,
         incoming: IncomingMessage,
         receive: Receive,
         send: Send,
@@ -178,7 +210,7 @@ class HttpSessions:
     async def _answer(
         self,
         session: HttpSession,
-        message: JSONRPCMessage | MessageBatch,
+        message: Sent,
         incoming: IncomingMessage,
         receive: Receive,
         send: Send,
@@ -263,13 +295,11 @@ class HttpSessions:
             session.close()
 
 
-async def _submit(
-    session: HttpSession, sent: JSONRPCMessage | MessageBatch, incoming: IncomingMessage
-) -> CallStream | None:
+async def _submit(session: HttpSession, sent: Sent, incoming: IncomingMessage) -> CallStream | None:
     """Submit a message or batch to a session. Return None if it gets no response."""
     if isinstance(sent, MessageBatch):
         return await session.ask_batch(sent, incoming)
-    if isinstance(sent, JSONRPCRequest):
+    if isinstance(sent, JSONRPCRequest | ToolCall):
         return await session.ask(sent, incoming)
     await session.submit(sent, incoming)
     return None

@@ -22,11 +22,9 @@ from mcp.types import (
     RequestId,
 )
 
-from cortex.base import limits
 from cortex.mcp import jsonrpc
 from cortex.mcp.batches import BATCH_VERSION, MessageBatch, SendAnswers
-
-MCP_PENDING_MAX = 2 * limits.MCP_CALLS_MAX
+from cortex.mcp.transports.direct_calls import MCP_PENDING_MAX
 
 Deliver = Callable[[SessionMessage], Awaitable[None]]
 
@@ -62,7 +60,6 @@ class Channel:
         Raises anyio.ClosedResourceError or BrokenResourceError if the server has stopped.
         """
         if isinstance(message, JSONRPCRequest):
-            # This many pending requests mean that the client is not reading responses, so stop reading its requests.
             while len(self._pending) >= MCP_PENDING_MAX:
                 self._room.clear()
                 await self._room.wait()

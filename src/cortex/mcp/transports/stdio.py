@@ -1,4 +1,4 @@
-"""The MCP server on standard input and output. It is fast to import, and loads the SDK after the first response."""
+"""The MCP server on standard input and output. It responds to the first requests before it loads the operations."""
 
 import os
 from contextlib import ExitStack, suppress
@@ -20,10 +20,8 @@ from cortex.server import node_file
 from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
-# The SDK is loaded once the client has been quiet for this long, so that its first call need not wait.
+# The operations are loaded once the client has been quiet for this long, so that its first call need not wait.
 MCP_QUIET_SECONDS = 1
-
-_INVALID_REQUEST = -32600
 
 
 def run(settings: Settings) -> int:
@@ -93,36 +91,29 @@ def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, ans
         answered = remaining.answered
     if settings.url is not None and not must_route_locally() and source is not lines and source.wait_for_close(0):
         return  # the client has disconnected too
-    if (
-        source is lines
-        and answered
-        and not _handle_list_requests(settings, lines, outgoing, initialize.read_client_name(first))
-    ):
+    client = initialize.read_client(first) if source is lines and answered else None
+    if client is not None and not _handle_list_requests(settings, lines, outgoing, client):
         return
     from cortex.mcp.transports import stdio_local  # slow to import, and the proxy does not need it
 
     stdio_local.serve(settings, source, outgoing, first, answered=answered)
 
 
-def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, client_name: str | None) -> bool:
+def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, client: initialize.ClientInfo) -> bool:
     """Handle list requests until the client sends another request or goes idle. Return False if it disconnected.
 
-    Unhandled lines are put back for the SDK. `client_name` is None in the stateless protocol.
+    Unhandled lines are put back.
     """
     passed: list[bytes] = []
     while lines.wait(MCP_QUIET_SECONDS):
         try:
             line = lines.next()
         except TooLarge as error:
-            write_all(outgoing, initialize.encode_reply(None, error={"code": _INVALID_REQUEST, "message": str(error)}))
+            write_all(outgoing, initialize.encode_refusal(str(error)))
             continue
         if line is None:
             return False
-        if client_name is None:
-            answer = lists.answer_stateless_list(line, settings)
-        else:
-            answer = lists.handle_list_request(line, settings, client_name)
-        if answer is not None:
+        if (answer := lists.answer_fixed_request(line, settings, client)) is not None:
             write_all(outgoing, answer)
             continue
         passed.append(line)

@@ -2,52 +2,71 @@
 
 import asyncio
 import contextlib
-import json
+import gc
 import logging
 import os
 import signal
 import sys
 import threading
 from collections.abc import Coroutine
-from typing import Any
+from concurrent.futures import CancelledError
+from typing import TYPE_CHECKING, Any
 
-import anyio
-from mcp.server.lowlevel import Server
-from mcp.shared.message import SessionMessage
-from mcp.types import INVALID_REQUEST, JSONRPCError, JSONRPCResponse
+from msgspec import UNSET
 
 from cortex.base import limits
 from cortex.errors import TooLarge
-from cortex.mcp import batches, jsonrpc
+from cortex.mcp import initialize, lists
+from cortex.mcp.session import ClientSession
+from cortex.mcp.transports import direct_calls
 from cortex.mcp.transports.descriptors import FdWriter, LineSource
-from cortex.mcp.transports.sdk_stream import Channel
+
+if TYPE_CHECKING:
+    from cortex.mcp.transports.stdio_sdk import SdkSession
+
+# The time for which cancelled calls may still write their errors.
+_CLOSE_SECONDS = 0.5
 
 logger = logging.getLogger("cortex.mcp.transport")
 
 
 class Transport:
-    """One client on two descriptors.
+    """One client on two descriptors. The SDK is loaded only for a message that is not a usual call or list request.
 
     `opening` is a line that was already read. `answered` is true if the client already has the response to it.
     """
 
-    def __init__(self, lines: LineSource, outgoing: int, opening: bytes, *, answered: bool) -> None:
+    def __init__(
+        self, session: ClientSession, lines: LineSource, outgoing: int, opening: bytes, *, answered: bool
+    ) -> None:
+        self._session = session
         self._lines = lines
         self._outlet = FdWriter(outgoing)
         self._opening = opening
         self._answered = answered
+        # If this is None, the SDK gets every message.
+        self._client = initialize.read_client(opening) if answered else None
+        self._direct = direct_calls.DirectCalls(lambda: session, lambda _call_id, message: self._write(message))
+        self._sdk: SdkSession | None = None
         self._loop = asyncio.get_running_loop()
-        self._channel = Channel(self._deliver)
         self._finished = asyncio.Event()
         self._client_left = False
 
-    async def serve(self, server: Server[Any]) -> None:
+    async def serve(self) -> None:
         self._on_signals()
         threading.Thread(target=self._read, name="cortex-mcp-in", daemon=True).start()
-        async with anyio.create_task_group() as tasks:
-            tasks.start_soon(self._close_at_end)
-            await self._channel.run(server)
-            self._finished.set()
+        await self._finished.wait()
+        last_resort = threading.Timer(limits.MCP_EXIT_MS / 1000, _force_exit)
+        last_resort.daemon = True
+        last_resort.start()
+        if not self._client_left:
+            await self._drain(limits.MCP_DRAIN_MS / 1000)
+        self._direct.close()
+        if self._sdk is not None:
+            self._sdk.channel.close()
+            await self._sdk.task
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._direct.drain(), _CLOSE_SECONDS)
 
     def _on_signals(self) -> None:
         numbers = [signal.SIGTERM, signal.SIGINT]
@@ -62,15 +81,12 @@ class Transport:
         self._client_left = True
         self._finished.set()
 
-    async def _close_at_end(self) -> None:
-        await self._finished.wait()
-        last_resort = threading.Timer(limits.MCP_EXIT_MS / 1000, _force_exit)
-        last_resort.daemon = True
-        last_resort.start()
-        if not self._client_left:
-            with anyio.move_on_after(limits.MCP_DRAIN_MS / 1000):
-                await self._channel.drain()
-        self._channel.close()
+    async def _drain(self, seconds: float) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                await self._direct.drain()
+                if self._sdk is not None:
+                    await self._sdk.channel.drain()
 
     def _read(self) -> None:
         try:
@@ -81,12 +97,13 @@ class Transport:
                 self._loop.call_soon_threadsafe(self._finished.set)
 
     def _read_lines(self) -> None:
-        going_on = self._post(self._feed(self._opening))
+        going_on = self._answered or self._post(self._feed(self._opening))
         while going_on:
             try:
                 line = self._lines.next()
             except TooLarge as error:
-                going_on = self._post(self._refuse(jsonrpc.NotAMessage(INVALID_REQUEST, str(error))))
+                logger.warning("rejected a line: %s", error)
+                going_on = self._post(self._outlet.write(initialize.encode_refusal(str(error))))
                 continue
             except OSError as error:
                 logger.warning("cannot read standard input: %s", error)
@@ -96,51 +113,55 @@ class Transport:
             going_on = self._post(self._feed(line))
 
     def _post(self, work: Coroutine[Any, Any, None]) -> bool:
-        """Run `work` on the event loop and wait for it. Return False if the loop or the server has stopped."""
+        """Run `work` on the event loop and wait for it. Return False if the loop has stopped or the client is gone."""
         try:
             asyncio.run_coroutine_threadsafe(work, self._loop).result()
         except RuntimeError:
             work.close()
             return False
-        except (anyio.ClosedResourceError, anyio.BrokenResourceError, OSError):
+        except (CancelledError, OSError):
             return False
         return True
 
     async def _feed(self, line: bytes) -> None:
-        try:
-            sent = batches.read_message_or_batch(line)
-            if isinstance(sent, batches.MessageBatch):
-                await self._channel.feed_batch(sent, self._write)
-            else:
-                await self._channel.feed(sent)
-        except jsonrpc.NotAMessage as error:
-            await self._refuse(error)
-
-    async def _refuse(self, error: jsonrpc.NotAMessage) -> None:
-        logger.warning("rejected a line: %s", error)
-        await self._outlet.write(jsonrpc.encode(error.answer) + b"\n")
-
-    async def _deliver(self, item: SessionMessage) -> None:
-        message = item.message
-        if (
-            self._answered
-            and isinstance(message, JSONRPCResponse | JSONRPCError)
-            and self._is_reply_to_opening(message)
-        ):
-            self._answered = False
-            if isinstance(message, JSONRPCError):
-                logger.error("the SDK rejected a handshake that was already accepted: %s", message.error.message)
+        if self._client_left or await self._handle_directly(line):
             return
-        await self._write(message)
+        if self._sdk is None:
+            from cortex.mcp.transports.stdio_sdk import SdkSession  # most sessions never need the SDK
 
-    async def _write(self, message: jsonrpc.Outgoing) -> None:
+            gc.freeze()
+            self._sdk = SdkSession(self._session, self._write)
+            self._sdk.task.add_done_callback(lambda _task: self._end())
+            if self._answered:
+                await self._sdk.replay(self._opening)
+        await self._sdk.feed(line)
+
+    async def _handle_directly(self, line: bytes) -> bool:
+        """Handle a line without the SDK. Return False if the SDK must see it."""
+        message = direct_calls.read_message(line)
+        if message is None:
+            return False
+        if message.is_response or (message.method and message.id is UNSET):
+            self._direct.observe(message)
+            if message.method == "notifications/roots/list_changed":
+                self._session.resolver.on_roots_changed()
+            return self._sdk is None and self._client is not None
+        if message.method == "initialize":
+            self._client = None
+        if self._client is None:
+            return False
+        if call := direct_calls.read_call(message, self._client):
+            await self._direct.start(call)
+            return True
+        if reply := lists.answer_fixed_request(line, self._session.settings, self._client):
+            await self._outlet.write(reply)
+        return reply is not None
+
+    async def _write(self, message: bytes) -> None:
         try:
-            await self._outlet.write(jsonrpc.encode(message) + b"\n")
+            await self._outlet.write(message + b"\n")
         except OSError:
             self._end()
-
-    def _is_reply_to_opening(self, answer: JSONRPCResponse | JSONRPCError) -> bool:
-        return bool(answer.id == json.loads(self._opening)["id"])
 
 
 def _force_exit() -> None:

@@ -14,7 +14,6 @@ from cortex.errors import CortexError
 from cortex.mcp.client_folder import find_client_folder
 from cortex.mcp.connection import identify_stdio
 from cortex.mcp.project import ProjectResolver
-from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession, LazyApp, make_owner_identifier
 from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
@@ -45,12 +44,12 @@ async def _serve(settings: Settings, lines: LineSource, outgoing: int, first: by
     session = ClientSession(
         settings, file.app, make_owner_identifier(settings, resolver), resolver, connection=identify_stdio()
     )
-    transport = Transport(lines, outgoing, first, answered=answered)
+    transport = Transport(session, lines, outgoing, first, answered=answered)
     try:
         with suppress(CortexError):  # the first call reports the error
             if stat_or_none(settings.hub_file) is not None:
                 await file.app()  # a device syncs before its first call
-        await transport.serve(build(lambda _calling: session))
+        await transport.serve()
     finally:
         session.close()
         file.close()
