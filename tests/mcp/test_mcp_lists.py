@@ -86,7 +86,7 @@ def envelope(client_name: str, **more: Any) -> dict[str, Any]:
     return {"_meta": {f"io.modelcontextprotocol/{key}": value for key, value in hello.items()} | more}
 
 
-@pytest.mark.parametrize("params", [envelope("codex-mcp-client", progressToken=0), envelope("a program")])
+@pytest.mark.parametrize("params", [envelope("codex-mcp-client", progressToken=0), envelope("a program", other=1)])
 def test_stateless_list_matches_the_sdk(params: dict[str, Any]) -> None:
     chosen = settings.load(environ={})
     asked = [message(method, number, params) for number, method in enumerate(lists.METHODS, 1)]
@@ -98,7 +98,13 @@ def test_stateless_list_matches_the_sdk(params: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize(
-    "params", [{}, envelope("a", progressToken=None), envelope("a", other=1), envelope("a") | {"cursor": "x"}]
+    "params",
+    [
+        {},
+        envelope("a", progressToken=None),
+        envelope("a", **{"io.modelcontextprotocol/logLevel": 1}),
+        envelope("a") | {"cursor": "x"},
+    ],
 )
 def test_an_unusual_stateless_request_is_left_to_the_sdk(params: dict[str, Any]) -> None:
     assert lists.answer_stateless_list(message("tools/list", 1, params), settings.load(environ={})) is None

@@ -75,8 +75,14 @@ class Message(Struct, forbid_unknown_fields=True):
     error: dict[str, Any] | UnsetType = UNSET
 
     @property
-    def is_response(self) -> bool:
+    def has_outcome(self) -> bool:
         return self.result is not UNSET or self.error is not UNSET
+
+    @property
+    def is_notification_or_response(self) -> bool:
+        if self.method:
+            return self.id is UNSET and not self.has_outcome
+        return self.id is not UNSET and self.has_outcome
 
 
 class ToolCall(NamedTuple):
@@ -99,7 +105,7 @@ def read_message(line: bytes) -> Message | None:
 
 def read_call(message: Message | None, client: ClientInfo | None) -> ToolCall | None:
     """Return the call that a message makes, or None to leave it to the SDK. `client` has opened the session."""
-    if message is None or message.method != "tools/call" or message.is_response or message.id is UNSET:
+    if message is None or message.method != "tools/call" or message.has_outcome or message.id is UNSET:
         return None
     if client is None or client.version < _OLDEST_VERSION or not initialize.is_id(message.id):
         return None

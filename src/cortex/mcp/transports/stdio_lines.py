@@ -12,8 +12,6 @@ from collections.abc import Coroutine
 from concurrent.futures import CancelledError
 from typing import TYPE_CHECKING, Any
 
-from msgspec import UNSET
-
 from cortex.base import limits
 from cortex.errors import TooLarge
 from cortex.mcp import initialize, lists
@@ -141,7 +139,7 @@ class Transport:
         message = direct_calls.read_message(line)
         if message is None:
             return False
-        if message.is_response or (message.method and message.id is UNSET):
+        if message.is_notification_or_response:
             self._direct.observe(message)
             if message.method == "notifications/roots/list_changed":
                 self._session.resolver.on_roots_changed()
