@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -251,6 +252,34 @@ def test_consent_allows_store_but_retract_still_prompts(home: Path, client: str)
     assert len(model.results) == 1 + len(retract)
     assert client != "gemini" or not any(tool["name"].endswith("retract") for tool in model.tools)
     assert {fact["content"] for fact in list_facts()} == {"Orders ship on Friday", "Refunds take a week"}
+
+
+def read_server_libraries(home: Path) -> list[str]:
+    """Return the memory map of each MCP server that runs in this home."""
+    maps = []
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # the process has ended
+            words = (process / "cmdline").read_bytes()
+            if b"\0mcp\0start" in words and (process / "cwd").resolve().is_relative_to(home):
+                maps.append((process / "maps").read_text(encoding="utf-8"))
+    return maps
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="libraries are read from /proc")
+@pytest.mark.parametrize("client", CLIENT_NAMES)
+def test_calls_do_not_load_the_sdk(home: Path, client: str) -> None:
+    install(home, client, "--allow-tools")
+    maps = []
+
+    def inspect_server(_request: str) -> dict[str, Any]:
+        maps.extend(read_server_libraries(home))
+        return {"query": "orders"}
+
+    model = talk(home, client, STORE, ("cortex_search", inspect_server))
+
+    assert "Orders ship on Friday" in model.results[1]
+    assert any("apsw" in text for text in maps)
+    assert not any("pydantic_core" in text for text in maps)
 
 
 @pytest.mark.soak

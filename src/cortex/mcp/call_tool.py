@@ -241,7 +241,7 @@ def _pack_result(response: Struct, rendered: str, form: _ResultFormat) -> dict[s
         "content": [{"type": "text", "text": rendered}],
         **({"structuredContent": json_schema.to_plain(response)} if form.structured else {}),
         "isError": False,
-        "resultType": "complete",  # required by the newest protocol version; the SDK omits it for older ones
+        "resultType": "complete",  # required by the newest protocol version, and left out for older ones
     }
 
 

@@ -188,7 +188,7 @@ def claim_standard_streams() -> tuple[int, int]:
 
 
 def end_without_reader(outgoing: int) -> None:
-    """Exit MCP_DRAIN_MS after the last reader closes the output, even while the SDK is loading.
+    """Exit MCP_DRAIN_MS after the last reader closes the output, even while modules are loading.
 
     A client that closes only the input is still reading, and gets its responses.
     """
