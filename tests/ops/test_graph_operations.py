@@ -4,6 +4,7 @@ from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
 
+import apsw
 import pytest
 
 from cortex.cli.output import renderers
@@ -24,6 +25,7 @@ from cortex.ops.facts.graph import (
 from cortex.ops.facts.projects import RenameProject
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFacts
 from cortex.ops.ledger.ledger import VerifyLedger
+from embedders import MemoryFactory
 from memory_harness import Memory
 
 NOW = datetime(2026, 3, 2, 9, tzinfo=UTC)
@@ -259,3 +261,24 @@ def test_extraction_that_overlaps_a_rebuild_loses_no_entities(memory: Memory) ->
         derived_data.store_extracted(other_process, row_ids, extracted)
 
     assert [entity.name for entity in memory.call(ListEntities()).entities] == ["Redis"]
+
+
+def test_neighbourhood_reads_only_the_strongest_links(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    rows: list[object] = []
+
+    def trace_rows(tx: apsw.Connection) -> None:
+        tx.trace_v2(apsw.SQLITE_TRACE_ROW, rows.append, id=trace_rows)
+
+    monkeypatch.setattr(apsw, "connection_hooks", [*apsw.connection_hooks, trace_rows])
+    memory = memory_factory()
+    memory.hold_background()
+    memory.call(StoreFacts(facts=[NewFact(content=f"then Redis replaced src/cache{n}.py") for n in range(300)]))
+    memory.call(ShowGraph(entity="Redis", limit=3))
+    rows.clear()
+
+    around = memory.call(ShowGraph(entity="Redis", limit=3))
+
+    assert around.more
+    assert len(rows) < 150

@@ -136,13 +136,15 @@ class EntityGraph:
     def list_mentioning_facts(self, node: Node, *, limit: int) -> list[str]:
         return self._list_evidence(_MENTIONING, [node], limit)
 
-    def list_neighbours(self, node: Node, *, limit: int) -> list[Node]:
-        """Return the neighbours of a node, strongest first, whether or not a visible fact supports the link."""
+    def iter_neighbours(self, node: Node, *, limit: int) -> Iterator[Node]:
+        """Yield the neighbours of a node, strongest first, whether or not a visible fact supports the link."""
+        if len(self._sources) == 1:  # the rows are in order, so most need not be read
+            return ((0, other_id) for other_id, _ in self._sources[0].tx.execute(_NEIGHBOURS, (node[1], limit)))
         strengths: Counter[Node] = Counter()
         for source, ids in self._locate(node):
             for other_id, strength in source.tx.execute(_NEIGHBOURS, (*ids, limit)):
                 strengths[self._to_node(source, other_id)] += strength
-        return [other for other, _ in strengths.most_common(limit)]
+        return (other for other, _ in strengths.most_common(limit))
 
     def list_links(self, nodes: Iterable[Node], *, limit: int) -> list[Pair]:
         """Return the strongest links among some nodes."""

@@ -123,7 +123,7 @@ class _LinkReader:
     def list_neighbours(self, node: Node) -> list[Node]:
         """Return the neighbours of a node, strongest first."""
         if node not in self._known:
-            self._known[node] = self._graph.list_neighbours(node, limit=self.left)
+            self._known[node] = list(self._graph.iter_neighbours(node, limit=self.left))
             self.left -= len(self._known[node])
         return self._known[node]
 
@@ -159,7 +159,7 @@ def _trace_back(parents: dict[Node, Node], node: Node) -> list[Node]:
 def _find_strongest(graph: EntityGraph, node: Node, visited: dict[Node, int], limit: int) -> tuple[list[Node], bool]:
     """Return the strongest visible neighbours that are not `visited`. Also return whether there may be more."""
     neighbours: list[Node] = []
-    for number, other in enumerate(graph.list_neighbours(node, limit=GRAPH_LINKS_MAX + 1)):
+    for number, other in enumerate(graph.iter_neighbours(node, limit=GRAPH_LINKS_MAX + 1)):
         if other in visited:
             continue
         if len(neighbours) >= limit or number == GRAPH_LINKS_MAX:
