@@ -221,6 +221,8 @@ def create_app(
         clear_caches,
     )
     semantic_index.hindered = lambda: resource_guard.tight
+    if caller.face == "node":
+        semantic_index.count_cache_hits = lambda: answers.given
     semantic_index.links_before_reads = caller.face != "node"
     # Hooks cannot link facts, so the MCP server links them at once. That costs little compared with embedding.
     semantic_index.linking.is_eager = lambda: caller.face == "mcp" and handle.loaded

@@ -9,10 +9,12 @@ import pytest
 
 from cortex.base import limits
 from cortex.base.system import machine
+from cortex.client.opening import open_routed_app
 from cortex.memory.background import semantic_index
 from cortex.memory.background import worker as background_worker
 from cortex.memory.background.worker import Worker
 from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed import model_files
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory
@@ -88,3 +90,20 @@ def test_local_model_uses_small_batches_when_sharing_a_core(
     memory._runner.run(memory.app.context.semantic_index._run_round())
 
     assert set(counted.given) == {most}
+
+
+def test_cached_searches_count_as_a_servers_load(
+    memory_factory: MemoryFactory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("memory_harness.open_routed_app", lambda config, **_: open_routed_app(config, face="node"))
+    memory = memory_factory()
+    memory.hold_background()
+    memory.store("Deploys go out on Tuesdays")
+    memory.call(SearchFacts(query="deploys"))
+    count_requests = memory.app.context.semantic_index._count_requests
+    before = count_requests()
+
+    for _ in range(2 * semantic_index.CACHE_HITS_PER_REQUEST):
+        memory.call(SearchFacts(query="deploys"))
+
+    assert count_requests() == before + 2

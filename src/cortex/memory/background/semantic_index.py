@@ -56,6 +56,8 @@ ROUND_SECONDS = 0.5
 # The backlog is recounted for progress reports after 1/RECOUNT_ONE_IN of it is done, or after RECOUNT_SECONDS.
 RECOUNT_ONE_IN = 8
 RECOUNT_SECONDS = 1
+# Background work yields to many cached searches, but a client that only polls must not hold it up.
+CACHE_HITS_PER_REQUEST = 10
 
 
 class SemanticIndex:
@@ -74,11 +76,12 @@ class SemanticIndex:
         self._background = background
         # Returns True while resources are too low for indexing. Pending work then waits, and searches continue.
         self.hindered: Callable[[], bool] = lambda: False
+        self.count_cache_hits: Callable[[], int] = lambda: 0
         self._worker = Worker(
             self._round_in_background,
             self.record_error,
             lambda: embedder.paused or self.hindered(),
-            lambda: self.commits + embedder.questions,
+            self._count_own_requests,
         )
         self.linker = Linker(database, embedder, self._open_index)
         self.linking = LinkThread(
@@ -161,8 +164,11 @@ class SemanticIndex:
         if self._database.writable:
             await self.linker.run(large=True, seconds=seconds)
 
+    def _count_own_requests(self) -> int:
+        return self.commits + self.embedder.questions + self.count_cache_hits() // CACHE_HITS_PER_REQUEST
+
     def _count_requests(self) -> int:
-        return self.commits + self.embedder.questions + (self._shared.commits if self._shared else 0)
+        return self._count_own_requests() + (self._shared.commits if self._shared else 0)
 
     def on_forget(self) -> None:
         """Clear cached queries, which may quote the forgotten fact."""
