@@ -140,6 +140,8 @@ def _time_views(task: Task, views: dict[tuple[str, str], str]) -> dict[tuple[str
     rounds = 1 if task.quick else 5
 
     async def measure(app: App) -> dict[tuple[str, str], list[float]]:
+        # Otherwise a thread would link the new facts meanwhile, and its processor time would count as the page's.
+        app.context.semantic_index.hindered = lambda: True
         login = LinkLogin(app, 80, checks_user=False)
         load = LoadSampler(app.context.database)
         transport = httpx2.ASGITransport(DashboardRoutes(app, login, load))
