@@ -163,7 +163,7 @@ async def run_query(ctx: Context, request: SearchFacts, query: OpenQuery) -> Sea
         result = structs.replace(result, hits=await _add_assessment_caveats(query, result.hits))
     if query.filters.included or ctx.server is not None:
         result = await _label_included(query, result)
-    if ctx.server is None and any(has_state(hit.fact, "proposed") for hit in result.hits):
+    if ctx.server is None and any(has_state(hit.fact, "proposed") for hit in result.hits if hit.fact.caveats):
         result = structs.replace(result, notes=[*result.notes, HOW_TO_VOTE])
     unchecked = [hit.fact for hit in result.hits if hit.fact.meta and not hit.fact.anchors]
     if unchecked and (states := await check_facts(ctx, unchecked)):
