@@ -25,8 +25,11 @@ from kept_chats import (
 )
 from test_activity import connect
 
+import local_model
 from cortex.base import times, token_count
+from cortex.base.system import invocation
 from cortex.memory.sessions import turns
+from cortex.retrieval.embed.local import LocalEmbedder
 
 each_client = pytest.mark.parametrize("client", CLIENTS)
 
@@ -151,6 +154,37 @@ def test_pointer_leads_another_client_to_the_decision(home, first, second):
     assert opened.index(DECISION) < opened.index(PROPOSAL) < opened.index(AGREEMENT)
     assert "orders and permissions" in opened.partition(DECISION)[0]
     assert home.run("show", pointer).strip() == opened
+
+
+def test_pointers_need_no_connection_of_their_own(home, monkeypatch):
+    decide(home)
+    home.save()
+    home.store("Deploys go out on Tuesdays")
+    opened = []
+    monkeypatch.setattr(apsw, "connection_hooks", [*apsw.connection_hooks, lambda tx: opened.append(tx.filename)])
+
+    reply = home.answer("codex", "UserPromptSubmit", session_id="next", prompt=TASK)
+
+    assert list_pointers(reply)
+    assert opened.count(str(home.cortex_home / "cortex.db.private")) == 1
+
+
+@local_model.needs_model
+def test_resident_process_embeds_only_the_prompt_and_only_once(home, monkeypatch):
+    decide(home)
+    home.save()
+    home.store("Deploys go out on Tuesdays")
+    home.environ |= {"CORTEX_EMBEDDER_KIND": "local", "CORTEX_EMBEDDER_FOLDER": str(local_model.MODELS)}
+    monkeypatch.setattr(invocation.OWN, "is_forwarded", True)
+    first = home.answer("codex", "UserPromptSubmit", session_id="first", prompt=TASK)
+
+    with mock.patch.object(LocalEmbedder, "embed", autospec=True, side_effect=LocalEmbedder.embed) as embed:
+        second = home.answer("codex", "UserPromptSubmit", session_id="second", prompt=TASK)
+
+    assert list_pointers(first)
+    assert list_pointers(second) == list_pointers(first)
+    assert embed.call_count == 1
+    assert home.read_error_log() == ""
 
 
 def test_pointer_names_the_command_if_the_server_lacks_the_tool(home):

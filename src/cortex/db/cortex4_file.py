@@ -1,7 +1,5 @@
 """Detection of CORTEX 4 databases, which need `cortex migrate` before they can be used."""
 
-import shlex
-
 from cortex.db.connect import APPLICATION_ID, Tx, query_integer
 from cortex.errors import Invalid
 
@@ -13,6 +11,8 @@ def is_cortex4(tx: Tx) -> bool:
 
 def make_migration_error(path: str) -> Invalid:
     """Build the error for a CORTEX 4 database. The message repeats the command because logs omit hints."""
+    import shlex  # every hook imports this module
+
     return Invalid(
         f"{path} is a CORTEX 4 database and needs `cortex migrate`",
         f"`cortex migrate --db {shlex.quote(path)}` converts its facts, agents and votes, and keeps a copy",

@@ -4,7 +4,6 @@ A side is a group of processes that share SQLite's locks and memory. A host and 
 two sides, and would overwrite each other's commits. DESIGN.md explains the protocol.
 """
 
-import hashlib
 import os
 import stat
 import sys
@@ -14,6 +13,7 @@ from contextlib import ExitStack, suppress
 from functools import lru_cache
 from pathlib import Path
 
+from cortex.base.short_hashes import compute_sha256
 from cortex.base.system import forks, mounts
 from cortex.base.system.files import BINARY, stat_or_none
 from cortex.db.mount_record import (
@@ -272,7 +272,7 @@ def _identify_system() -> str:
             return mounts.UNKNOWN
     from cortex.base.system.machine_id import read_machine_id  # not needed on Linux
 
-    return hashlib.sha256(f"mount lock {read_machine_id()}".encode()).hexdigest()[:32]
+    return compute_sha256(f"mount lock {read_machine_id()}".encode()).hex()[:32]
 
 
 def _share(handle: int) -> None:

@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from ipaddress import ip_network
 from pathlib import Path
 from typing import TypeAlias
 from urllib.parse import urlsplit
@@ -149,7 +148,7 @@ def _read_path(raw: RawSetting) -> Value:
         return None
     if str(value)[1:2] == ":" and any(char in str(value) for char in "\b\t\n\f\r"):  # TOML accepts "C:\temp"
         raise Invalid(f"the path {str(value)[:80]!r} contains a control character", BACKSLASH_HINT)
-    if url := _URL().match(str(value)):
+    if ":" in str(value) and (url := _URL().match(str(value))):
         # Show only the scheme, since a URL may contain a password.
         scheme = url[1] or url[2]
         hint = "to use a server, set --url or CORTEX_URL"
@@ -276,6 +275,8 @@ def _read_surreal_urls(raw: RawSetting) -> Value:
 
 
 def _is_network(name: str) -> bool:
+    from ipaddress import ip_network  # slow to import, and only servers have such settings
+
     try:
         ip_network(name)
     except ValueError:
@@ -316,7 +317,7 @@ def _read_storage(raw: RawSetting) -> Value:
         if "@" in value:
             raise Invalid("the URL contains credentials", "set s3.access_key and s3.secret_key instead")
         return f"{value.removesuffix('/')}/"
-    path = None if _URL().match(str(value)) else _read_path(raw)
+    path = None if ":" in str(value) and _URL().match(str(value)) else _read_path(raw)
     return None if path is None else f"{path}/"
 
 

@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -138,7 +139,8 @@ def test_running_server_notices_hub_and_hides_others_private_facts(sites: Sites,
     assert search(server) == {MINE, SHARED}
     assert {fact.content for fact in server.call(ask.Recall()).facts} == {MINE, SHARED}
     event = events.read("codex", "SessionStart", json.dumps({"cwd": str(laptop.folder)}).encode(), {})
-    found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
+    with closing(recall.HookFiles(laptop.settings)) as files:
+        found = recall._select(files, event, recall.HookQuery(project="work"))
     assert [fact.content for fact in found.facts] == [MINE, SHARED]
 
 

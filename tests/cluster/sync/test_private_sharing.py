@@ -1,6 +1,7 @@
 """Captured facts stay on their machine until `private share`, and their file changes nothing else."""
 
 import asyncio
+from contextlib import closing
 from dataclasses import replace
 from typing import Any
 
@@ -76,7 +77,8 @@ def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> N
     laptop.settings.private_db.touch()
     event = events.read("codex", "SessionStart", b"{}", {})._replace(folder=laptop.folder)
 
-    found = recall._select(laptop.settings, event, recall.HookQuery(project="work"))
+    with closing(recall.HookFiles(laptop.settings)) as files:
+        found = recall._select(files, event, recall.HookQuery(project="work"))
 
     assert [fact.content for fact in found.facts] == ["Lunch is at noon"]
 

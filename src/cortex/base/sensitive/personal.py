@@ -2,23 +2,24 @@
 
 import re
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match, remove_overlaps
 
-_MAIL = re.compile(
+_MAIL = compile_lazily(
     r"(?<![\w.%+-])(?P<name>[\w.%+-]{1,64}+)@(?P<host>(?:[A-Za-z0-9-]{1,63}+\.){1,8}[A-Za-z]{2,24})(?![\w-])", re.ASCII
 )
 # Addresses that belong to no person: reserved example domains (RFC 2606), no-reply addresses and git logins.
-_IMPERSONAL_ADDRESS = re.compile(
+_IMPERSONAL_ADDRESS = compile_lazily(
     r"@(?:[\w.-]*\.)?example(?:\.(?:com|net|org|edu))?\Z|\.(?:test|invalid|localhost|local)\Z|\A(?:no-?reply|git|user)@"
     r"|@users\.noreply\.",
     re.IGNORECASE | re.ASCII,
 )
 # A backslash and a letter form a JSON escape, such as a line break. That letter is not a word next to the number.
-_PHONE = re.compile(
+_PHONE = compile_lazily(
     r"(?<!(?<!\\)[\w+.])(?<![0-9][ -])(?:\+|00)[1-9][0-9]{0,3}(?:[ ./-]?\(?[0-9]{1,5}\)?){2,7}(?![\w.]?[0-9])", re.ASCII
 )
-_DIGITS = re.compile(r"(?<!(?<!\\)[\w.+-])[0-9](?:[ -]?[0-9]){12,18}(?![\w-]|\.[0-9])", re.ASCII)
-_ACCOUNT = re.compile(r"(?<!(?<!\\)\w)[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?(?!\w)", re.ASCII)
+_DIGITS = compile_lazily(r"(?<!(?<!\\)[\w.+-])[0-9](?:[ -]?[0-9]){12,18}(?![\w-]|\.[0-9])", re.ASCII)
+_ACCOUNT = compile_lazily(r"(?<!(?<!\\)\w)[A-Z]{2}[0-9]{2}(?: ?[A-Z0-9]{4}){2,7}(?: ?[A-Z0-9]{1,3})?(?!\w)", re.ASCII)
 
 _PHONE_DIGITS = range(8, 16)  # E.164 allows at most 15 digits
 _LONG_NUMBER = re.compile(r"[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9][ ()./-]{0,2}[0-9]{2}")
@@ -28,12 +29,12 @@ def find(text: str) -> tuple[Match, ...]:
     matches: list[Match] = []
     if "@" in text:
         matches += [
-            Match("mail address", *m.span()) for m in _MAIL.finditer(text) if not _IMPERSONAL_ADDRESS.search(m[0])
+            Match("mail address", *m.span()) for m in _MAIL().finditer(text) if not _IMPERSONAL_ADDRESS().search(m[0])
         ]
     if _LONG_NUMBER.search(text):
-        matches += [Match("bank account", *m.span()) for m in _ACCOUNT.finditer(text) if _is_account(m[0])]
-        matches += [Match("card number", *m.span()) for m in _DIGITS.finditer(text) if _is_card(m[0])]
-        matches += [Match("phone number", *m.span()) for m in _PHONE.finditer(text) if _is_phone(m[0])]
+        matches += [Match("bank account", *m.span()) for m in _ACCOUNT().finditer(text) if _is_account(m[0])]
+        matches += [Match("card number", *m.span()) for m in _DIGITS().finditer(text) if _is_card(m[0])]
+        matches += [Match("phone number", *m.span()) for m in _PHONE().finditer(text) if _is_phone(m[0])]
     return remove_overlaps(matches) if matches else ()
 
 

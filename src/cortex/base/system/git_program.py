@@ -1,7 +1,6 @@
 """The location and environment of the git program. Thin clients import this module, so it imports nothing heavy."""
 
 import os
-import shutil
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -25,6 +24,8 @@ def list_program_folders() -> list[str]:
 
 def find_git() -> str | None:
     """Return the path of git. On Windows, `shutil.which("git")` would prefer a file in the current folder."""
+    import shutil  # slow to import, and hooks do not run git
+
     name = "git.exe" if os.name == "nt" else "git"
     return next(filter(shutil.which, (f"{folder}{os.sep}{name}" for folder in list_program_folders())), None)
 

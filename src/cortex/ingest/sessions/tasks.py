@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from cortex.base import fences
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import split_sentences
 from cortex.importers.transcripts.outcomes import extract_prose
 from cortex.importers.transcripts.private_text import strip_wrappers
@@ -18,7 +19,7 @@ TITLE_WORDS_MIN = 3
 _LEAD_IN_CHARS = 80
 _PATH = re.compile(r"(?a)(?<![\w.:@~/-])(?=[\w.:@~-]*/|[\w@-]+\.\w)[\w.:@~/-]+")
 _HEADING = re.compile(r"^#{1,6} +(.*)$", re.MULTILINE)
-_FIRST_HEADING = re.compile(rf"(?:[^\n]{{0,{_LEAD_IN_CHARS}}}[:\uff1a]\s*\n)?# +(.+)")
+_FIRST_HEADING = compile_lazily(rf"(?:[^\n]{{0,{_LEAD_IN_CHARS}}}[:\uff1a]\s*\n)?# +(.+)")
 _CONTINUATION_CHARS_MAX = 400
 # With this many subject words, a request to continue states a task of its own.
 _TASK_WORDS_MIN = 8
@@ -50,7 +51,7 @@ def read_task(text: str, screen: Callable[[str], str]) -> StatedTask | None:
     `screen` removes the text that must not be kept. It may join lines, so the headings are found first.
     """
     text = fences.remove_blocks(strip_wrappers(text)).strip()
-    heading = _FIRST_HEADING.match(text)
+    heading = _FIRST_HEADING().match(text) if "#" in text else None
     body = text[heading.end() :] if heading else text
     prose = extract_prose(screen(_HEADING.sub("", body)))
     if heading and (title := screen(heading[1].replace("**", ""))):

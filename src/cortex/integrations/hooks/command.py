@@ -138,7 +138,7 @@ def _admit(flags: dict[str, str], action: str | None) -> settings.Settings:
 def _hand_back_if_connected(flags: dict[str, str], folder: Path) -> None:
     """Leave a connected project to the hook's own process, before the session's state changes."""
     with suppress(CortexError):  # the hook's action reports it
-        if events.bind_folder(settings.load(flags=flags, cwd=folder), folder).is_connection:
+        if events.bind_folder(events.load_local_settings(flags, folder), folder).is_connection:
             raise invocation.RunLocallyUnstarted
 
 

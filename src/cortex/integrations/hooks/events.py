@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping
 from contextvars import ContextVar
 from pathlib import Path
-from typing import Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -17,6 +17,9 @@ from cortex.errors import CortexError, Invalid
 from cortex.integrations.hooks.sessions import SUBAGENT_PREFIX
 from cortex.settings import Settings, get_default_project, load
 from cortex.settings.project_detection import find_user_home
+
+if TYPE_CHECKING:
+    from cortex.memory.sessions.turn_vectors import QueryVector
 
 # The action for an event:
 # - recall: brief the model
@@ -194,15 +197,27 @@ class HookRun:
         self.has_heads = False
         # The ids of the notes in a briefing that are not saved yet.
         self.unsaved_ids: set[str] = set()
+        # The vector of the prompt, if the selection of facts has computed it.
+        self.prompt_vector: QueryVector | None = None
         self.event: Event | None = None
+        self.settings: dict[object, Settings] = {}
 
 
 RUN: ContextVar[HookRun] = ContextVar("hook_run")
 
 
+def load_local_settings(flags: Mapping[str, str], folder: Path) -> Settings:
+    """Return a folder's settings without its connection. A hook loads them only once."""
+    hook = RUN.get(None) or HookRun()
+    key = folder, *flags.items()
+    if key not in hook.settings:
+        hook.settings[key] = load(flags=flags, cwd=folder)
+    return hook.settings[key]
+
+
 def load_settings(flags: Mapping[str, str], folder: Path) -> Settings:
     """Return the settings that reach the facts of a folder's project. Code memory uses the local settings instead."""
-    config = bind_folder(load(flags=flags, cwd=folder), folder)
+    config = bind_folder(load_local_settings(flags, folder), folder)
     if config.is_connection:
         require_own_process()  # The resident process never calls other machines.
     return config

@@ -7,12 +7,13 @@ from pathlib import Path
 
 from cortex.base.system import file_lock, files
 from cortex.errors import CortexError
-from cortex.settings import Settings, load
+from cortex.integrations.hooks.events import load_local_settings
+from cortex.settings import Settings
 
 
 def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> None:
     with suppress(CortexError):  # invalid settings are reported by the hooks that read or save
-        start_sync(load(flags=flags, cwd=folder), always=always)
+        start_sync(load_local_settings(flags, folder), always=always)
 
 
 def start_sync(settings: Settings, *, always: bool) -> None:

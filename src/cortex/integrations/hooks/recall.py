@@ -155,10 +155,8 @@ def _mention_proposals(event: Event, found: HookFacts, notices: list[str] | None
 def _select_for_start(event: Event, query: HookQuery, files: HookFiles, unsaved: QueuedFolders | None) -> HookFacts:
     if files.settings.has_hub_file:  # the import's sync may have just renamed the project
         query = structs.replace(query, project=files.locate_project(event.folder).name)
-    if not unsaved:
-        return _select(files.settings, event, query, files)
-    files.close()  # the snapshot must be newer than the list of changes
-    return _select_with_unsaved(files.settings, event, query, unsaved)
+    with closing(files):
+        return _select_with_unsaved(files, event, query, unsaved) if unsaved else _select(files, event, query)
 
 
 def _record_briefing(
@@ -347,25 +345,32 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         if state.older_server != config.url:
             asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}
             query = structs.replace(query, received=asked)
-        found = _select(config, event, query, files) if prompt else _ask_for_corrections(config, query)
-    if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
-        _note_server_age(config.url, event, state, is_older=found.corrections is None)
-    changes = [each.label_included(included) for each in add_remote(checked, found.corrections or [])]
-    notices = _deliver_corrections(config, event, project, state.received, changes)
-    room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
-    saved = [fact for fact in found.facts if _is_saved_session(fact)]
+        found = _select(files, event, query) if prompt else _ask_for_corrections(config, query)
+        if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
+            _note_server_age(config.url, event, state, is_older=found.corrections is None)
+        changes = [each.label_included(included) for each in add_remote(checked, found.corrections or [])]
+        notices = _deliver_corrections(config, event, project, state.received, changes)
+        room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
+        may_point = not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX and room >= POINTER_TOKENS_MAX
+        pointed = _point_to_sessions(files, event, query, found, is_opening=is_opening) if may_point else []
+    room -= sum(map(token_count.count, pointed))
     found = structs.replace(found, facts=[fact for fact in found.facts if not _is_saved_session(fact)])
-    pointed = []
-    may_point = bool(prompt) and not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX
-    if may_point and (saved or stat_or_none(config.private_db)) and room >= POINTER_TOKENS_MAX:
-        from cortex.integrations.hooks import session_pointers  # the start hook does not need it
-
-        try:
-            pointed = session_pointers.point_to_sessions(config, event, project, prompt, saved, is_opening=is_opening)
-        except CortexError as error:  # the prompt still gets its facts
-            error_log.write_line(settings.home(), f"pointers to earlier sessions were left out: {error.message}")
-        room -= sum(map(token_count.count, pointed))
     return notices + pointed + _deliver_matches(config, event, query, found, room, is_opening=is_opening)
+
+
+def _point_to_sessions(
+    files: HookFiles, event: Event, query: HookQuery, found: HookFacts, *, is_opening: bool
+) -> list[str]:
+    saved = [fact for fact in found.facts if _is_saved_session(fact)]
+    if not (query.prompt and (saved or stat_or_none(files.settings.private_db))):
+        return []
+    from cortex.integrations.hooks.session_pointers import point_to_sessions  # the start hook does not need it
+
+    try:
+        return point_to_sessions(files, event, query.project, query.prompt, saved, is_opening=is_opening)
+    except CortexError as error:  # the prompt still gets its facts
+        error_log.write_line(settings.home(), f"pointers to earlier sessions were left out: {error.message}")
+        return []
 
 
 def _is_saved_session(fact: Fact) -> bool:
@@ -549,27 +554,29 @@ def _strip_markup(prompt: str) -> str:
     return private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
 
 
-def _select_with_unsaved(config: Settings, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
+def _select_with_unsaved(files: HookFiles, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
     from cortex.integrations.hooks import unsaved_notes  # parses the notes, which rarely change
 
-    # Read the changes first. A change that is saved meanwhile then appears in at least one of the two results.
+    # Read the changes before the snapshot. One that is saved meanwhile then appears in at least one of the two results.
+    files.close()
     try:
-        changes = unsaved_notes.read_changes(config, unsaved, event.host)
+        changes = unsaved_notes.read_changes(files.settings, unsaved, event.host)
     except (Corrupt, Invalid):  # The private database is damaged, which the selection reports.
-        return _select(config, event, query)
+        return _select(files, event, query)
     RUN.get().unsaved_ids.update(change.fact_id for change in changes.changed)
-    found = _select(config, event, query) if has_memory(config) else HookFacts(facts=[])
+    found = _select(files, event, query) if has_memory(files.settings) else HookFacts(facts=[])
     return unsaved_notes.apply_changes(found, changes, query.project)
 
 
-def _select(config: Settings, event: Event, query: HookQuery, files: HookFiles | None = None) -> HookFacts:
+def _select(files: HookFiles, event: Event, query: HookQuery) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
+    config = files.settings
     place = document_naming.build_naming_context(event.folder, query.project, shared=config.url is not None)
     loaded = InstructionFiles(event.host, place)
     own_tag = captured.find_own_tag(event.host)
     query = structs.replace(query, without_documents=tuple(loaded.documents), without_tag=own_tag)
     query = structs.replace(query, folder=find_subfolder(event.folder))
-    found = _ask_memory(files or HookFiles(config), query)
+    found = _ask_memory(files, query)
     # The query leaves out only private notes, and an older local server ignores the tag.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not loaded.contain(fact)]
@@ -600,14 +607,14 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
 
 
 def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:
-    """Query all sources, or only the shared facts if the private database is damaged. Closes the files."""
+    """Query all sources, or only the shared facts if the private database is damaged."""
     config = files.settings
     try:
-        with closing(files):
-            return _ask_sources(config, files, query)
+        return _ask_sources(config, files, query)
     except CortexError as error:
         from cortex.memory.projects import private_damage  # a database is rarely damaged
 
+        files.close()
         damage = private_damage.find_damage(config, error)
         if damage is None:
             raise

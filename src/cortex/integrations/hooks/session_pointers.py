@@ -1,7 +1,6 @@
 """Pointers to the earlier sessions that may have settled a prompt's subject."""
 
 from collections.abc import Sequence
-from contextlib import closing
 
 from cortex import settings
 from cortex.base import ids, times
@@ -12,7 +11,7 @@ from cortex.base.system import invocation
 from cortex.db.connect import Tx
 from cortex.integrations.hooks import sessions
 from cortex.integrations.hooks.conversation import Conversation
-from cortex.integrations.hooks.events import Event
+from cortex.integrations.hooks.events import RUN, Event
 from cortex.integrations.hooks.pointers import LABEL_CHARS, POINTERS_MAX, Pointer, describe_show, offer_pointers
 from cortex.integrations.hooks.recall_from_file import TOLD, HookFiles
 from cortex.memory.gate import gated
@@ -38,10 +37,11 @@ _HEADING = "Cortex: the user may have settled this subject in an earlier session
 
 
 def point_to_sessions(
-    config: Settings, event: Event, project: str, prompt: str, episodes: Sequence[Fact], *, is_opening: bool
+    files: HookFiles, event: Event, project: str, prompt: str, episodes: Sequence[Fact], *, is_opening: bool
 ) -> list[str]:
     """Return the reply with a prompt's pointers, if it has any. `episodes` are the saved sessions that match it."""
-    with closing(HookFiles(config)) as files, files.read_private() as tx:
+    config = files.settings
+    with files.read_private() as tx:
         found = _find_turns(config, tx, event, project, prompt, is_opening=is_opening) if tx else []
         found += [_point_to_episode(episode) for episode in episodes[:1] if not (tx and _has_turns(tx, episode))]
     if not found:
@@ -58,6 +58,7 @@ def point_to_sessions(
 def _find_turns(
     config: Settings, tx: Tx, event: Event, project: str, prompt: str, *, is_opening: bool
 ) -> list[Pointer]:
+    tx.execute("COMMIT; BEGIN")  # The selection of facts may have just embedded some turns.
     (source,) = build_sources(None, tx, Filters(reader=TOLD, projects=(project,)))
     view = TimeView(times.now())
     ranker = turn_ranking.TurnRanker(source, view, prompt)
@@ -74,6 +75,8 @@ def _embed_prompt(config: Settings, prompt: str) -> QueryVector | None:
     """Embed a prompt if this is the resident process. Any other process would take too long to load the model."""
     if not (invocation.CURRENT.get().is_forwarded and config.embedder_kind == "local"):
         return None
+    if (known := RUN.get().prompt_vector) is not None:
+        return known
     from cortex.retrieval.embed import choose, embedder  # the resident process has already imported both
 
     if choose.explain_unavailable(config):

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 from cortex.integrations.hooks import activity, sessions
 from cortex.integrations.hooks.events import Event
 from cortex.memory.projects.project_location import locate_project
+from cortex.memory.sessions import recent_sessions
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
@@ -17,7 +18,9 @@ def announce_work(event: Event, config: Settings, project: str) -> str | None:
         with sessions.open_session_state(config.home, event.session) as state:
             state.prompts += 1
         return None
-    from cortex.ingest.sessions import unfinished  # the prompt hook rarely needs it
+    if not any(entry.project == project for entry in recent_sessions.read_sessions(config.home)):
+        return None
+    from cortex.ingest.sessions import unfinished  # it loads the readers of all clients' transcripts
 
     return unfinished.announce_work(_list_others(event, config, project))
 

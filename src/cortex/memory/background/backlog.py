@@ -81,6 +81,10 @@ def count_tasks_up_to(tx: Tx, limit: int) -> int:
     return _count_tasks(tx, EMBED_PASSAGES, EVERYWHERE, limit)
 
 
+def is_empty(tx: Tx) -> bool:
+    return query_value(tx, "SELECT 1 FROM pending LIMIT 1") is None
+
+
 def has_pending(tx: Tx) -> bool:
     return query_value(tx, f"SELECT 1 FROM pending WHERE task = {EMBED_PASSAGES} LIMIT 1") is not None
 

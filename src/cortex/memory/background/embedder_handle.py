@@ -158,15 +158,22 @@ class EmbedderHandle:
                 vector = self.embed_texts([text])[0]
             else:
                 vector = (await self.embed_in_thread([self.prefixes.query + text]))[0]
-            if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
-                with self._queries_lock:
-                    self._queries[text] = vector
-                    while len(self._queries) > QUERY_VECTORS_MAX:
-                        self._queries.popitem(last=False)
+            self.cache_query(text, vector)
             return vector
         finally:
             self._in_flight.pop(text, None)
             done.set()
+
+    def cache_query(self, text: str, vector: Any) -> None:
+        if len(text) <= QUERY_REMEMBERED_CHARS_MAX:
+            with self._queries_lock:
+                self._queries[text] = vector
+                while len(self._queries) > QUERY_VECTORS_MAX:
+                    self._queries.popitem(last=False)
+
+    def get_cached_query(self, text: str) -> Any:
+        """Return a query's vector, or None if it is not cached."""
+        return self._queries.get(text)
 
     async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
         try:

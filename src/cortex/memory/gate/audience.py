@@ -107,8 +107,10 @@ def has_other_writers(tx: Tx) -> bool:
 
 def may_have_others_facts(tx: Tx) -> bool:
     """Check whether a fact may be for someone other than the owner. An import can bring a colleague's proposal."""
-    if has_other_writers(tx):
-        return True
+    return has_other_writers(tx) or has_proposals(tx)
+
+
+def has_proposals(tx: Tx) -> bool:
     # The condition is that of the index of proposals, which an earlier schema lacks.
     query = f"""SELECT 1 FROM revision WHERE instr(meta, '"{PROPOSAL_KEY}"') AND retired_at IS NULL LIMIT 1"""
     return tx.table_exists("main", "admission_policy") and query_value(tx, query) is not None

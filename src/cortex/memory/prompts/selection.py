@@ -9,6 +9,7 @@ from msgspec import structs
 from cortex.base.rule_scopes import Viewpoint
 from cortex.memory.anchors import stored
 from cortex.memory.gate import gated
+from cortex.memory.gate.audience import has_proposals
 from cortex.memory.gate.sources import (
     FactSource,
     change_readers,
@@ -101,8 +102,7 @@ def _select_together(
 
 def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: TimeView, remote: HookFacts) -> HookFacts:
     """Select the facts for a briefing. A note lists the folder's former projects that still have facts."""
-    from cortex.memory.admission import checker
-    from cortex.memory.recall import essentials  # only the start hook needs these
+    from cortex.memory.recall import essentials  # only the start hook needs it
 
     candidates = essentials.select_essentials(sources, view, remote, max_tokens=query.max_tokens)
     former = [name for name in query.former_projects if sources[0].filters.reach.includes(name)]
@@ -114,8 +114,16 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
         notes=[notice, *candidates.notes] if notice else candidates.notes,
         unread=candidates.unread,
         loaded=[*remote.loaded, *_list_loaded(sources, query, view)],
-        waiting_proposals=remote.waiting_proposals + checker.count_waiting(*sources[0], str(view.as_of)),
+        waiting_proposals=remote.waiting_proposals + _count_proposals(sources[0], view),
     )
+
+
+def _count_proposals(source: FactSource, view: TimeView) -> int:
+    if not has_proposals(source.tx):
+        return 0
+    from cortex.memory.admission import checker  # most databases have only open projects
+
+    return checker.count_waiting(*source, str(view.as_of))
 
 
 def _list_loaded(sources: Sequence[FactSource], query: HookQuery, view: TimeView) -> list[Fact]:

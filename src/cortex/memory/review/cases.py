@@ -1,9 +1,8 @@
 """Review cases: the items of the queue, before their facts are read in full."""
 
-import hashlib
 from typing import Literal, NamedTuple, get_args
 
-from cortex.memory.admission.proposals import needs_decision
+from cortex.base.short_hashes import compute_sha256
 from cortex.memory.review.decisions import ENDING_DIGITS, REVIEWED
 from cortex.memory.review.rows import FactRow
 
@@ -53,7 +52,7 @@ class ReviewCase(NamedTuple):
     @property
     def check(self) -> str:
         """A six-digit checksum that changes when the case's facts change."""
-        return hashlib.sha256(repr((self.kind, self.topic, self.version)).encode()).hexdigest()[:6]
+        return compute_sha256(repr((self.kind, self.topic, self.version)).encode()).hex()[:6]
 
     @property
     def id(self) -> str:
@@ -68,6 +67,8 @@ class ReviewCase(NamedTuple):
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
         if self.is_proposal:
+            from cortex.memory.admission.proposals import needs_decision  # most databases have no proposals
+
             return self.is_refuted or not (self.wants_pin or needs_decision(self.rows[0].type, self.rows[0].project))
         if self.kind == "unshared":
             return not self.rows[0].awaits_sharing

@@ -12,7 +12,7 @@ from cortex.memory.gate import audience
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import fading
-from cortex.memory.review import decisions, proposed, undo_log, updates
+from cortex.memory.review import decisions, undo_log, updates
 from cortex.memory.review.cases import KINDS, STORED_KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
 from cortex.memory.sessions import captured
@@ -61,7 +61,7 @@ def scan_files(
         cursors.append(cursor or _DONE)
     rows.sort(key=lambda row: row.recorded_at, reverse=True)
     cases = [
-        *proposed.find_cases(reader, proposed.read_waiting(reader) if before is None else []),
+        *(_find_proposal_cases(reader) if before is None else []),
         *find_disputed(reader, reader.read_objected() if before is None else []),
         *find_cases(reader, rows, reviewer, None if before is None else [row.id for row in rows]),
     ]
@@ -93,11 +93,20 @@ def select_pending(reader: RowReader, cases: Sequence[ReviewCase]) -> list[Revie
     return [case for case in cases if not case.is_optional or has_proposal(case)]
 
 
+def _find_proposal_cases(reader: RowReader, rows: Sequence[FactRow] | None = None) -> Iterable[ReviewCase]:
+    """Return the cases of the proposals among `rows`, or else of all that wait."""
+    if not (audience.has_proposals(reader.sources[0].tx) or any(row.is_proposal for row in rows or ())):
+        return ()
+    from cortex.memory.review import proposed  # the start hook counts cases, and most databases have no proposals
+
+    return proposed.find_cases(reader, proposed.read_waiting(reader) if rows is None else rows)
+
+
 def find_cases(
     reader: RowReader, rows: Sequence[FactRow], reviewer: str, recorded_ids: Iterable[str] | None
 ) -> Iterator[ReviewCase]:
     """Yield the cases of `rows`, and those that `cortex learn` caused for `recorded_ids`. None means all facts."""
-    yield from proposed.find_cases(reader, (row for row in rows if row.type != "episode"))
+    yield from _find_proposal_cases(reader, [row for row in rows if row.type != "episode"])
     rows = [row for row in rows if not row.is_proposal]
     from_model = {}
     if reader.records is not None:

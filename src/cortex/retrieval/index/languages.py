@@ -4,7 +4,6 @@ The index stems words by English rules only. A word in another language is there
 its ending. That finds its inflections and compounds without any change to the index.
 """
 
-import re
 from collections.abc import Collection
 
 from msgspec import Struct
@@ -122,7 +121,7 @@ _AMBIGUOUS = frozenset(
 )
 # These are common in technical English, so they never count as evidence: "eu-west-1", "per ci run".
 _TECHNICAL = frozenset({"ai", "bin", "cet", "ci", "com", "dat", "eu", "man", "non", "os"})
-_CYRILLIC = re.compile("[\u0400-\u04ff]")
+_CYRILLIC = range(0x400, 0x500)
 
 
 def find_acronyms(words: Collection[str]) -> set[str]:
@@ -155,5 +154,5 @@ def detect_latin(words: Collection[str], english: frozenset[str]) -> Language | 
 
 def find_stem(word: str, latin: Language | None) -> str | None:
     """Return a word's stem for prefix lookup. `latin` is the language of the text's Latin-script words."""
-    language = RUSSIAN if _CYRILLIC.match(word) else latin
+    language = RUSSIAN if word and ord(word[0]) in _CYRILLIC else latin
     return None if language is None else language.strip_ending(word)
