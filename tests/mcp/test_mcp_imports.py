@@ -11,7 +11,10 @@ import atexit, pathlib, sys
 atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)))
 {START}
 """
-UNUSED = ("cortex.importers", "cortex.dispatch.memory_operations", "cortex.code.ops", "cortex.ops.cluster")
+UNUSED = (
+    *("cortex.importers", "cortex.dispatch.memory_operations", "cortex.code.ops", "cortex.ops.cluster"),
+    *("cortex.base.system.http_post", "cortex.mcp.server"),
+)
 
 
 @pytest.mark.parametrize("presets", ["memory", "memory,code"])

@@ -5,17 +5,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
-from typing import Literal
+from typing import TYPE_CHECKING, Literal
 from urllib.parse import urlsplit
 
 from cortex.base import limits
-from cortex.base.system import http_post
-from cortex.base.system.http_post import HttpFailure, HttpReply
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.witnesses import cosignature, file_witness, git_witness
+
+if TYPE_CHECKING:
+    from cortex.base.system.http_post import HttpFailure, HttpReply
 
 WITNESS_TIMEOUT_MS = 10_000
 WITNESS_ANSWER_BYTES_MAX = limits.NOTE_BYTES_MAX
@@ -79,6 +80,8 @@ def parse_target(text: str) -> WitnessTarget:
 
 
 def _check_url(url: str) -> None:
+    from cortex.base.system import http_post  # every agent session imports this module, and few have a witness
+
     if http_post.parse_host(url) is None or "#" in url or urlsplit(url).query:
         raise Invalid(
             f"invalid witness URL {ascii(url)[:80]}",
@@ -161,7 +164,11 @@ def _submit_over_http(target: WitnessTarget, note: str, head: Checkpoint, proof_
     )
 
 
-def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: int, proof_from: ProofFrom) -> HttpReply:
+def _post_checkpoint(
+    target: WitnessTarget, note: str, head: Checkpoint, old: int, proof_from: ProofFrom
+) -> "HttpReply":
+    from cortex.base.system import http_post  # every agent session imports this module, and few have a witness
+
     proof = proof_from(old) if 0 < old < head.size else []
     lines = "".join(f"{checkpoints.encode_base64(node)}\n" for node in proof)
     response = http_post.post(
@@ -171,13 +178,12 @@ def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: in
         max_bytes=WITNESS_ANSWER_BYTES_MAX,
         seconds=WITNESS_TIMEOUT_MS / 1000,
     )
-    if isinstance(response, HttpFailure):
-        raise _make_request_error(target, response)
+    if isinstance(response, http_post.HttpFailure):
+        raise _make_request_error(http_post.parse_host(target.place), response)
     return response
 
 
-def _make_request_error(target: WitnessTarget, failure: HttpFailure) -> Unavailable:
-    host = http_post.parse_host(target.place)
+def _make_request_error(host: str | None, failure: "HttpFailure") -> Unavailable:
     match failure.kind:
         case "large":
             return Unavailable(f"{host} returned more than {WITNESS_ANSWER_BYTES_MAX} bytes", _URL_HINT)
@@ -224,7 +230,7 @@ def _extract_cosignatures(target: WitnessTarget, note: str, body: bytes) -> tupl
     return tuple(own)
 
 
-def _make_refusal_error(target: WitnessTarget, response: HttpReply, old: int, size: int) -> Conflict | Unavailable:
+def _make_refusal_error(target: WitnessTarget, response: "HttpReply", old: int, size: int) -> Conflict | Unavailable:
     if response.status == HTTPStatus.UNPROCESSABLE_ENTITY and old:
         return (
             _make_split_view_error(target, size)

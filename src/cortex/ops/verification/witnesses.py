@@ -16,7 +16,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.ledger import chain, checkpoint, merkle
 from cortex.ledger.stored_log import StoredLog
-from cortex.ledger.witnesses import client, cosignature, timestamp
+from cortex.ledger.witnesses import client, cosignature
 from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
 from cortex.settings import Settings
@@ -149,6 +149,8 @@ async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool 
 
 
 async def timestamp_checkpoint(ctx: Context, stored: StoredCheckpoint) -> StampedNote:
+    from cortex.ledger.witnesses import timestamp  # it loads the HTTP client, which agent sessions do not need
+
     token: bytes | None = await ctx.database.read(lambda tx: _read_token(tx, stored))
     text = checkpoint.split_note(stored.note)[0].encode()
     if token is None:
