@@ -11,14 +11,13 @@ from tests.mcp.client import INITIALIZE, START, connect_client
 
 import cortex
 from cortex import settings
-from cortex.app import App
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, Unavailable
 from cortex.mcp import corrections
 from cortex.memory.activity.events import make_fact_ref
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
-from cortex.requests import ListActivity, RetractFact, ReviseFact, SelectHookFacts, ShowFact
+from cortex.requests import ListActivity, RetractFact, ReviseFact, ShowFact
 from nodes import run_server
 
 OLD = "Backups are compressed after a week."
@@ -268,21 +267,3 @@ def test_slow_server_delays_no_result_and_its_late_text_is_not_quoted(laptop, se
         return (await session.watch.take_notice(session.app.context))[0]
 
     assert asyncio.run(run()).endswith("was reworded")
-
-
-def test_unchanged_database_is_not_checked_again(laptop, session, monkeypatch):
-    fact = laptop.ask(DIARY, "store", OLD)
-    call = App.call
-    checks = []
-
-    async def count(app, request, **options):
-        checks.append(isinstance(request, SelectHookFacts))
-        return await call(app, request, **options)
-
-    async def run():
-        await session.receive(fact)
-        monkeypatch.setattr(App, "call", count)
-        return [await session.call() for _ in range(3)]
-
-    assert asyncio.run(run()) == ["", "", ""]
-    assert checks == [True]

@@ -6,6 +6,7 @@ import time
 from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 
 from cortex.app import App
 from cortex.base import limits
@@ -13,12 +14,16 @@ from cortex.base.ids import to_hex
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError
 from cortex.memory.activity.events import FactRef, make_fact_ref
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.reader import Reader
 from cortex.memory.model import Fact
 from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
+from cortex.memory.prompts.unchanged import UnchangedFacts, confirm_unchanged, renew_stamp
 from cortex.ops.client import older_errors
 from cortex.ops.context import Context
 from cortex.ops.search.hook_request import SelectHookFacts
+from cortex.ops.sources import open_sources
 from cortex.settings import Settings
 
 # A session asks each server at most once in this time. An older response may quote a text that was forgotten since.
@@ -40,6 +45,8 @@ class FactWatch:
         # The latest changes that were told. An agent often looks up the old revision afterwards.
         self._told: deque[tuple[str | None, ...]] = deque(maxlen=limits.HOOK_RECEIVED_MAX)
         self._checked_versions: tuple[int | None, int | None] | None = None
+        # The result of the last local check, by its reader and number of databases.
+        self._unchanged: dict[tuple[Reader, int], UnchangedFacts] = {}
         self._ask_at = 0.0
         self._requests: dict[str, asyncio.Task[bool]] = {}
         self._older_servers: set[str | None] = set()
@@ -121,6 +128,8 @@ class FactWatch:
             # The project only routes the request. In a user's project, everyone's proposals could be quoted.
             project = min(projects, key=lambda name: (is_user_project(name), name != ctx.caller.project))
             received = {ref.id: ref.recorded_at for ref in asked.values()}
+            if url is None and await self._are_unchanged(ctx, project, received):
+                return True
             found = await self._app.call(SelectHookFacts(prompt="", project=project, received=received), context=ctx)
             corrections = found.corrections or []
             self._due |= {asked[correction.id]: (correction, quotable_until) for correction in corrections}
@@ -132,3 +141,22 @@ class FactWatch:
             logger.exception("cannot check the session's facts for changes")
             return False
         return len(corrections) <= CORRECTIONS_MAX
+
+    async def _are_unchanged(self, ctx: Context, project: str, received: dict[str, str]) -> bool:
+        """Check local facts at a low cost. After most commits, one read serves all sessions with the same projects."""
+        sources = await open_sources(ctx)
+        reader = ctx.describe_reader("told", project)
+        key = reader, len(sources.contexts)
+        before = self._unchanged.get(key, UnchangedFacts({}, []))
+        if received.keys() <= before.facts.keys():
+            pairs = zip(sources.contexts, before.stamps, strict=True)
+            renewed = [each.database.try_read_cached(renew_stamp, stamp) for each, stamp in pairs]
+            stamps = [stamp for stamp in renewed if stamp is not None and ctx.now() < stamp.until]
+            if len(stamps) == len(renewed):
+                self._unchanged = {key: UnchangedFacts(before.facts, stamps)}
+                return True
+        confirm = partial(confirm_unchanged, received=received, before=before, clock=ctx.now)
+        unchanged = await sources.read(Filters(reader=reader, projects=None), confirm, is_brief=True)
+        if unchanged is not None:
+            self._unchanged = {key: unchanged}
+        return unchanged is not None
