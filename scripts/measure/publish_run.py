@@ -47,46 +47,15 @@ SERVICE_TARGETS: dict[str, tuple[str, Target]] = {
     "128 MB without the model": ("memory of a node in edge mode, 10,000 facts", at_most(128)),
     "A start under 3 s": ("start to first search by meaning", below(3_000)),
     "Recall in 10 ms": ("uncached recall of a project, 1 client: p50", at_most(10)),
-    "p99 under 20 ms at 1,000 requests/s, full-text": ("steady full-text load, 1,000 requests/s: p99", below(20)),
-    "p99 under 20 ms at 1,000 requests/s, hybrid": ("steady hybrid load, 1,000 requests/s: p99", below(20)),
-    "At 500 requests/s, p99 at most .7 of `2f9b56ae`'s": (
-        "steady full-text load, 500 requests/s: p99 against the baseline",
-        at_most(0.7),
-    ),
-    "At 500 requests/s, p99 at most half of `2f9b56ae`'s without related facts": (
-        "steady full-text load without related facts, 500 requests/s: p99 against the baseline",
-        at_most(0.5),
-    ),
-    "At 500 requests/s, at most .95 of `2f9b56ae`'s CPU time": (
-        "steady full-text load, 500 requests/s: CPU against the baseline",
-        at_most(0.95),
-    ),
-    "A cached search in at most 1.15 of `2f9b56ae`'s CPU time": (
-        "cached search: CPU against the baseline",
-        at_most(1.15),
-    ),
-    "A million symbols indexed within 110 MB": ("65,000 files, worker's peak memory: after indexing", at_most(110)),
-    "Warm `callers` at most twice as slow with a million symbols: p50": (
-        "65,000 against 15,000 files, callers, warm: p50",
-        at_most(2),
-    ),
-    "The first page of `callers` at most five times as slow with a million symbols: p95": (
-        "65,000 against 15,000 files, callers, warm: p95",
-        at_most(5),
-    ),
-    "Verify 10,000 votes in 100 ms: the hash pass": ("integrity of 10,000 votes: CPU", below(100)),
-    "Verify 10,000 votes in 100 ms: the first command": (
-        "vote-ledger verify of 10,000 votes, first: with resident",
-        below(100),
-    ),
-    "Verify 10,000 votes in 100 ms: a repeated command": (
-        "vote-ledger verify of 10,000 votes, repeated: with resident",
-        below(100),
-    ),
-    "Verify 10,000 votes in 100 ms: `--incremental`": (
-        "vote-ledger verify of 10,000 votes, incremental: with resident",
-        below(100),
-    ),
+    "p99 under 20 ms at 1,000 requests/s": ("steady full-text load, 1,000 requests/s: p99", below(20)),
+    "Verify 10,000 votes in 100 ms": ("integrity of 10,000 votes: CPU", below(100)),
+}
+# The row of a target's floor. The same step measures both rows, so they come from one run.
+FLOORS = {
+    "1,000 MCP requests/s": "constant result from the bare MCP SDK, 32 clients: rate",
+    "10,000 cached requests/s": "kept search on the bare server, 32 clients: rate",
+    "p99 under 20 ms at 1,000 requests/s": "bare server, 1,000 requests/s: p99",
+    "Verify 10,000 votes in 100 ms": "hashing alone of 10,000 votes: CPU",
 }
 
 # The commands table is measured with 5,000 facts, and has one row for all figures of a command.
@@ -222,7 +191,7 @@ def render_figures(tables: Tables) -> str:
 
 
 def update_service_targets(methods: str, page: str) -> str:
-    """Return the benchmarks page with each service target's figure from the results page, and whether it is met."""
+    """Return the benchmarks page with each service target's figure, verdict and floor from the results page."""
     known = _read_figures(page)
     lines = methods.split("\n")
     for number, row in enumerate(map(_parse_row, lines)):
@@ -230,7 +199,8 @@ def update_service_targets(methods: str, page: str) -> str:
             continue
         name, target = SERVICE_TARGETS[row[0]]
         verdict = "Yes" if target.is_met_by(parse_number(known[name])) else "**No**"
-        lines[number] = _format_row([row[0], known[name], verdict, row[-1]])
+        floor = known[FLOORS[row[0]]] if row[0] in FLOORS else ""
+        lines[number] = _format_row([row[0], known[name], verdict, floor, row[-1]])
     return "\n".join(lines)
 
 

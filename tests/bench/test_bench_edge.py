@@ -38,6 +38,9 @@ LOADS = [
     "uncached recall by a query, 1 client",
     "batch of 100, 8 clients",
     "kept search through MCP over stdio, 1 client",
+    "kept search through MCP over HTTP with 10 stores/s, 32 clients",
+    "constant result from the bare MCP SDK, 32 clients",
+    "kept search on the bare server, 32 clients",
 ]
 
 
@@ -66,7 +69,7 @@ def test_a_quick_run_loads_nodes_and_no_request_fails(tmp_path: Path) -> None:
     assert [figure.value for figure in found.figures if figure.name.endswith("wrong answers")] == [0]
     assert [figure.value for figure in found.figures if figure.name.endswith("1,000 requests/s: errors")] == [0] * 9
     assert len(names) == len(found.figures)
-    assert "steady full-text load without related facts, 500 requests/s: p99 against the baseline" in names
+    assert "steady full-text load, 500 requests/s: p99 against the baseline" in names
     assert "steady hybrid load, 1,000 requests/s: p99 against the bare server" in names
     assert "cached search: CPU against the baseline" in names
     assert "baseline, 500 requests/s: backlog drained in" in names

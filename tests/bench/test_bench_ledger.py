@@ -29,6 +29,7 @@ NAMES = [
         for measure in ("whole command", "checks", "with resident", "with resident against without")
     ),
     "integrity of 70 votes: CPU",
+    "hashing alone of 70 votes: CPU",
     "integrity of 70 votes: peak memory",
     "integrity and all signatures of 70 votes: CPU",
     "rules of 70 votes, replayed: CPU",

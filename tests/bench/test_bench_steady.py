@@ -81,17 +81,6 @@ def test_overload_counts_only_accepted_requests_and_the_time_to_recover() -> Non
     assert [(figure.value, figure.verdict) for figure in figures] == [(70, "met"), (300, "met"), (2.5, "missed")]
 
 
-def test_mixes_differ_only_in_the_related_field() -> None:
-    default = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(50)
-    lean = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text", related=False).take(50)
-
-    bodies = [request.partition(b"\r\n\r\n")[2] for request in lean]
-    assert sum(b',"related":false' in body for body in bodies) == 45
-    assert [body.replace(b',"related":false', b"") for body in bodies] == [
-        request.partition(b"\r\n\r\n")[2] for request in default
-    ]
-
-
 def make_turn(
     seconds: float = 0.001, status: int = 200, planned: int = 1, cpu_ms: float | None = None
 ) -> steady.SteadyTurn:

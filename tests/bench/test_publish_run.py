@@ -157,15 +157,25 @@ def test_every_published_miss_is_marked(publish_script):
 def test_a_slower_run_turns_a_service_target_into_a_miss(publish_script):
     page = "| next acknowledged vote after the leader's death: p99 | **6 s** | below 5 |"
 
-    updated = publish_script.update_service_targets("| Failover under 5 s | 2 s | Yes | Three nodes |", page)
+    updated = publish_script.update_service_targets("| Failover under 5 s | 2 s | Yes | | Three nodes |", page)
 
-    assert updated == "| Failover under 5 s | 6 s | **No** | Three nodes |"
+    assert updated == "| Failover under 5 s | 6 s | **No** | | Three nodes |"
+
+
+def test_a_missed_service_target_has_its_floor(publish_script):
+    page = "| integrity of 10,000 votes: CPU | **150 ms** | |\n| hashing alone of 10,000 votes: CPU | 30 ms | |"
+
+    updated = publish_script.update_service_targets("| Verify 10,000 votes in 100 ms | | | | Hashes |", page)
+
+    assert updated == "| Verify 10,000 votes in 100 ms | 150 ms | **No** | 30 ms | Hashes |"
 
 
 def test_service_targets_match_the_results_page(publish_script):
     methods = publish_script.METHODS.read_text()
     section = methods.partition("## Service targets")[2].partition("\n#")[0]
     labels = [line.split(" | ")[0].removeprefix("| ") for line in section.splitlines() if line.startswith("| ")]
+    missed = {line.split(" | ")[0].removeprefix("| ") for line in section.splitlines() if "| **No** |" in line}
 
+    assert missed <= publish_script.FLOORS.keys()
     assert ["Target", *publish_script.SERVICE_TARGETS] == labels
     assert methods == publish_script.update_service_targets(methods, publish_script.PAGE.read_text())

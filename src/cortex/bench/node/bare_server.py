@@ -74,10 +74,17 @@ def main() -> None:
         Route("/v1/facts", api.store, methods=["POST"]),
         Route("/metrics", api.report_lookups),
     ]
+    serve(Starlette(routes=routes))
+
+
+def serve(app: Starlette) -> None:
+    """Print a free port's URL, and serve the application there with the HTTP server that Cortex uses."""
+    config = server.make_config(app, None)
+    config.lifespan = "on"  # the MCP SDK starts its sessions' task group in it
     listening = server.listen("127.0.0.1", 0)
     sys.stdout.write(f"{server.get_socket_url(listening, tls=False)}\n")
     sys.stdout.flush()
-    uvicorn.Server(server.make_config(Starlette(routes=routes), None)).run(sockets=[listening])
+    uvicorn.Server(config).run(sockets=[listening])
 
 
 if __name__ == "__main__":

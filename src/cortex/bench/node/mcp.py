@@ -4,18 +4,20 @@ import asyncio
 import os
 import subprocess
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from itertools import count
+from itertools import count, islice
 
 import msgspec
 
-from cortex.bench import clock, figures, fixture
+from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.figures import Figure
-from cortex.bench.node import http_load, node_process, rates, rest
+from cortex.bench.node import http_load, node_files, node_process, open_load, rates, rest
 from cortex.bench.node.http_load import Framing, Load, LoadClient, LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
+from cortex.errors import Unavailable
 
 _INITIALIZE = {
     "protocolVersion": "2025-11-25",
@@ -23,15 +25,17 @@ _INITIALIZE = {
     "clientInfo": {"name": "cortex-benchmark", "version": "1"},
 }
 _QUESTIONS = 20
+_STORES_PER_SECOND = 10
 _SESSION = b"mcp-session-id:"
 _WRONG = (b'"isError":true', b'"error":{')
 
 
 def measure_network(task: Task) -> list[Figure]:
-    """Measure MCP over HTTP and WebSockets on a server that also serves REST."""
+    """Measure MCP over HTTP and WebSockets on a server that also serves REST, and then on the bare SDK."""
     queries = rest.list_distinct_queries(task.size, _QUESTIONS)
     expected = {"rate": figures.at_least(1_500)}
-    with node_process.run_server(fixture.locate_facts_db(task.path, task.size)) as served:
+    path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), "mcp")
+    with node_process.run_server(path) as served:
         results = []
         for name, framing, talk, targets in (
             ("MCP over HTTP", _parse_http, _send_over_http, expected),
@@ -43,7 +47,17 @@ def measure_network(task: Task) -> list[Figure]:
                 label = f"kept search through {name}, {clients} {'client' if clients == 1 else 'clients'}"
                 aims = targets if clients == rest.BUSY else {}
                 results += rates.measure_rounds(label, served.read_cpu_ms, drive, aims, quick=task.quick)
-    return results
+        reply_file = task.path / "mcp-reply.json"
+        reply_file.write_bytes(_fetch_reply(served, queries))
+        drive = partial(_run_load_with_stores, served, queries, corpus.generate_facts(10_000, label="beside MCP"))
+        label = f"kept search through MCP over HTTP with {_STORES_PER_SECOND} stores/s, {rest.BUSY} clients"
+        results += rates.measure_rounds(label, served.read_cpu_ms, drive, {}, quick=task.quick)
+    node_files.delete_database(path)
+    with node_process.run_bare_server("bare_mcp_server", reply_file) as bare:
+        drive = partial(_run_load, bare, _parse_http, _send_over_http, queries, rest.BUSY)
+        drive(0.1 if task.quick else 1)
+        label = f"constant result from the bare MCP SDK, {rest.BUSY} clients"
+        return results + rates.measure_rounds(label, bare.read_cpu_ms, drive, {}, quick=task.quick)
 
 
 def measure_stdio(task: Task) -> list[Figure]:
@@ -71,6 +85,27 @@ def _run_load(
     return http_load.drive(
         served.port, [talk(served, _generate_calls(queries)) for _ in range(clients)], seconds, framing
     )
+
+
+def _run_load_with_stores(served: ServedNode, queries: list[str], texts: Iterator[corpus.Text], seconds: float) -> Load:
+    """Search over HTTP while another client stores facts in a project that is not searched."""
+    batch = islice(texts, round(seconds * _STORES_PER_SECOND))
+    stores = [rest.build_store(served, corpus.Text(content=text.content, project="project-2")) for text in batch]
+    with ThreadPoolExecutor(1) as pool:
+        storing = pool.submit(open_load.send_at_rate, served.port, stores, _STORES_PER_SECOND, len(stores))
+        load = _run_load(served, _parse_http, _send_over_http, queries, rest.BUSY, seconds)
+    if failed := storing.result().failed:
+        raise Unavailable(f"{failed} of {len(stores)} stores failed")
+    return load
+
+
+def _fetch_reply(served: ServedNode, queries: list[str]) -> bytes:
+    """Return the reply to one search, after the two messages of a handshake."""
+    talk = _send_over_http(served, _generate_calls(queries))
+    reply = node_process.send_request(served, next(talk))
+    for _ in range(2):
+        reply = node_process.send_request(served, talk.send(reply))
+    return reply.body
 
 
 def _encode_message(method: str, number: int | None, params: object = None) -> bytes:

@@ -24,15 +24,13 @@ class RequestMix:
     `new_share` is the share of searches that have a new query. The others are drawn from `repeated`.
     """
 
-    def __init__(self, served: ServedNode, size: int, mode: str, *, related: bool = True) -> None:
+    def __init__(self, served: ServedNode, size: int, mode: str) -> None:
         self.mode = mode
         self._served = served
         self._random = random.Random("cortex benchmark: steady")  # noqa: S311  # seeded for repeatable runs
         self._facts = corpus.generate_facts(10_000_000, label="steady")
-        # Earlier releases refuse `related`, so default requests leave it out.
-        fields = {"mode": mode} if related else {"mode": mode, "related": False}
         self._searches = (
-            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), **fields)
+            rest.build_search(served, query, project=corpus.make_project_name(number % corpus.PROJECTS), mode=mode)
             for number, query in enumerate(rest.generate_new_queries(size))
         )
         self.repeated = list(islice(self._searches, REPEATED_QUERIES))

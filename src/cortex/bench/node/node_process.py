@@ -57,12 +57,10 @@ def run_server(
 
 
 @contextmanager
-def run_bare_server(path: Path, facts: int) -> Iterator[ServedNode]:
-    """Run the bare server during the block, on all cores. It creates its database at `path`."""
-    arguments = (str(path), str(facts))
-    with run_command(
-        path, *arguments, embedding=False, is_pinned=False, module=f"{__package__}.bare_server"
-    ) as process:
+def run_bare_server(name: str, path: Path, *arguments: str, is_pinned: bool = True) -> Iterator[ServedNode]:
+    """Run a bare server from this package during the block. Its first argument is `path`."""
+    module = f"{__package__}.{name}"
+    with run_command(path, str(path), *arguments, embedding=False, is_pinned=is_pinned, module=module) as process:
         yield ServedNode(process.pid, _read_port(process), "unused")
 
 

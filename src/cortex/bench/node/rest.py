@@ -47,7 +47,13 @@ def measure_searches(task: Task) -> list[Figure]:
             )
         results += _measure_with_wrk(served, quick=task.quick)
         results += measure_new_searches(served, task, "new search, by words", {})
-    return results
+    path = task.path / "bare.db"
+    node_files.delete_database(path)
+    with node_process.run_bare_server("bare_server", path, str(task.size)) as bare:
+        for request in requests:
+            node_process.send_request(bare, request)
+        name = "kept search on the bare server"
+        return results + rates.measure_load(name, bare, lambda: repeat(requests), BUSY, {}, quick=task.quick)
 
 
 def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Mapping[str, Target]) -> list[Figure]:

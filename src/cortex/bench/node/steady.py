@@ -29,8 +29,6 @@ _BARE = "bare server"
 _TURN_SECONDS = 6
 _TURN_SECONDS_QUICK = 0.2
 _ROUNDS = 3
-# The ratios of the full-text load at COMPARED_RATE have targets, so they get more rounds.
-_COMPARED_ROUNDS = 9
 _CACHED_ROUNDS = 11
 # How often a turn of cached searches sends each repeated query.
 _CACHED_REPEATS = 30
@@ -60,12 +58,11 @@ def measure_full_text(task: Task) -> list[Figure]:
     name = "steady full-text load"
     with ExitStack() as stack:
         own = stack.enter_context(turns.serve_copy(task, "steady"))
-        lean = stack.enter_context(turns.serve_copy(task, "steady-unrelated", related=False))
         references = {_BARE: stack.enter_context(turns.serve_bare(task))}
         if task.peer:
             references["baseline"] = stack.enter_context(turns.serve_baseline(task))
         cached = _compare_cached_searches(task, own, references)
-        results = _compare_rates(task, {name: own, f"{name} without related facts": lean}, references)
+        results = _compare_rates(task, name, own, references)
     # Programs may look for this ratio under its name without a rate.
     ratio = "CPU against the bare server"
     compared = [figure for figure in results if figure.name == f"{name}, {COMPARED_RATE} requests/s: {ratio}"]
@@ -89,14 +86,13 @@ def measure_hybrid(task: Task) -> list[Figure]:
 
 def _compare_with_bare(task: Task, name: str, own: LiveServer) -> list[Figure]:
     with turns.serve_bare(task) as bare:
-        return _compare_rates(task, {name: own}, {_BARE: bare}, suffix=f" next to the {name}")
+        return _compare_rates(task, name, own, {_BARE: bare}, suffix=f" next to the {name}")
 
 
 def _compare_rates(
-    task: Task, subjects: Mapping[str, LiveServer], references: Mapping[str, LiveServer], suffix: str = ""
+    task: Task, name: str, own: LiveServer, references: Mapping[str, LiveServer], suffix: str = ""
 ) -> list[Figure]:
-    """Compare each subject with each reference. Only the first subject runs at other rates than COMPARED_RATE."""
-    name, own = next(iter(subjects.items()))
+    """Compare a server with each reference. Only the bare server also runs at the lower rates."""
     results: list[Figure] = []
     own_turns: dict[int, list[SteadyTurn]] = {}
     for rate in (COMPARED_RATE, TARGET_RATE, *LOWER_RATES):
@@ -104,18 +100,14 @@ def _compare_rates(
             if task.quick or _find_highest_rate(own_turns, P99_MS_MAX):
                 break
             references = {_BARE: references[_BARE]}
-        rounds = _COMPARED_ROUNDS if len(subjects) > 1 else _ROUNDS
         count = round(rate * (_TURN_SECONDS_QUICK if task.quick else _TURN_SECONDS))
-        servers = [*subjects.values(), *references.values()]
-        taken = turns.take_turns(servers, 1 if task.quick else rounds, partial(_run_turn, rate=rate, count=count))
-        for subject, server in subjects.items():
-            results += report_turns(subject, rate, taken[server])
-            for reference, other in references.items():
-                results += report_ratios(f"{subject}, {rate:,} requests/s", taken[server], reference, taken[other])
+        servers = [own, *references.values()]
+        taken = turns.take_turns(servers, 1 if task.quick else _ROUNDS, partial(_run_turn, rate=rate, count=count))
+        results += report_turns(name, rate, taken[own])
         for reference, other in references.items():
+            results += report_ratios(f"{name}, {rate:,} requests/s", taken[own], reference, taken[other])
             results += report_turns(reference + suffix, rate, taken[other])
         own_turns[rate] = taken[own]
-        subjects = {name: own}
     return results + report_highest_rates(name, own_turns)
 
 

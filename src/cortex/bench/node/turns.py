@@ -95,7 +95,7 @@ def take_turns(servers: Sequence[LiveServer], rounds: int, run: Callable[[LiveSe
 
 @contextmanager
 def serve_copy(
-    task: Task, name: str, *, mode: str = "text", workers: int = 1, is_team: bool = False, related: bool = True
+    task: Task, name: str, *, mode: str = "text", workers: int = 1, is_team: bool = False
 ) -> Iterator[LiveServer]:
     """Run a server on a new copy of the suite's database, on all cores."""
     path = node_files.copy_database(fixture.locate_facts_db(task.path, task.size), name)
@@ -104,7 +104,7 @@ def serve_copy(
         if is_team:
             mix: RequestMix = TeamMix(served, task.size, mode, node_files.read_fact_ids(path))
         else:
-            mix = RequestMix(served, task.size, mode, related=related)
+            mix = RequestMix(served, task.size, mode)
         for request in mix.list_preparations():
             node_process.send_request(served, request)
         yield LiveServer(served, mix, path)
@@ -115,7 +115,7 @@ def serve_copy(
 def serve_bare(task: Task) -> Iterator[LiveServer]:
     path = task.path / "bare.db"
     node_files.delete_database(path)
-    with node_process.run_bare_server(path, task.size) as served:
+    with node_process.run_bare_server("bare_server", path, str(task.size), is_pinned=False) as served:
         yield LiveServer(served, RequestMix(served, task.size, "text"))
 
 

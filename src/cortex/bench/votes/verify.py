@@ -5,6 +5,7 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
+from typing import Any
 
 from cortex.base.progress import ignore_progress
 from cortex.bench import clock, figures
@@ -14,6 +15,7 @@ from cortex.bench.task import Task
 from cortex.bench.votes import fixture
 from cortex.db import index_check
 from cortex.db.connect import Tx, connect
+from cortex.ledger import merkle
 from cortex.ledger.findings import Findings
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedVotesLog
@@ -57,6 +59,7 @@ def verification(task: Task) -> list[Figure]:
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         first, remembered = _time_integrity_pass(tx, None)
         peak = clock.read_peak_mib()
+        floor = _measure_hashing(tx, size, rounds) if size < _MILLION else []
         copy = path.with_name(f"{path.name}.copy")
         full = _time_full_passes(tx, copy, 1 if size >= _MILLION else rounds, first)
         incremental = _time_incremental_passes(tx, copy, rounds, remembered, _load_node_key(path))
@@ -67,6 +70,7 @@ def verification(task: Task) -> list[Figure]:
         figures.make_figure(
             f"integrity of {name}: CPU", "ms", full.integrity, figures.choose_target(_EXPECTED_CPU_MS, size)
         ),
+        *floor,
         figures.build_memory_figure(
             f"integrity of {name}: peak memory", [peak], figures.choose_target(_EXPECTED_PEAK_MIB, size)
         ),
@@ -82,6 +86,19 @@ def verification(task: Task) -> list[Figure]:
         figures.make_figure(f"integrity and signatures of {later}", "ms", incremental.signed),
         figures.make_figure(f"rules of {later}", "ms", incremental.rules),
     ]
+
+
+def _measure_hashing(tx: Tx, size: int, rounds: int) -> list[Figure]:
+    """Measure the floor of the integrity pass: hashing encoded leaves, which are all in memory, and their tree."""
+    origin = logs.require_log(tx).origin
+    rows: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger ORDER BY id")
+    leaves = [logs.encode_row(row, origin) for row in rows]
+    laps = []
+    for _ in range(rounds):
+        with Lap() as lap:
+            merkle.compute_root(map(merkle.hash_leaf, leaves))
+        laps.append(lap.cpu_ms)
+    return [figures.make_figure(f"hashing alone of {size:,} votes: CPU", "ms", laps)]
 
 
 def _time_full_passes(tx: Tx, copy: Path, rounds: int, first: float) -> _Laps:

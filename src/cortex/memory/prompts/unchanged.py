@@ -48,7 +48,8 @@ def renew_stamp(tx: Tx, stamp: Stamp) -> Stamp | None:
         bindings = stamp.last_row, msgspec.json.encode(stamp.projects).decode()
         if versions != stamp.versions and tx.execute(_MAY_HAVE_NEW_KEY, bindings).get:
             return None
-        return stamp._replace(versions=versions, last_row=read_last_row(tx))
+        last_row = read_last_row(tx)
+    return stamp._replace(versions=versions, last_row=last_row)
 
 
 def confirm_unchanged(
