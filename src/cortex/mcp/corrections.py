@@ -12,10 +12,13 @@ from cortex.app import App
 from cortex.base import limits
 from cortex.base.ids import to_hex
 from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory.activity.events import FactRef, make_fact_ref
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import Reader
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
@@ -156,7 +159,17 @@ class FactWatch:
                 self._unchanged = {key: UnchangedFacts(before.facts, stamps)}
                 return True
         confirm = partial(confirm_unchanged, received=received, before=before, clock=ctx.now)
-        unchanged = await sources.read(Filters(reader=reader, projects=None), confirm, is_brief=True)
+        filters = Filters(reader=reader, projects=None)
+
+        def confirm_now(tx: Tx) -> UnchangedFacts | None:
+            with tx:  # Filters that are not adapted withhold more, which at worst causes a complete check.
+                confirmed = confirm([FactSource(tx, filters)], compute_effective_now(tx, ctx.now()))
+            return confirmed  # noqa: RET504 - mypy assumes that `with` may swallow an exception
+
+        if sources.is_single:  # On a busy server, waiting for a reader would cost more than these lookups by id.
+            unchanged = ctx.database.try_read_now(confirm_now)
+        else:
+            unchanged = await sources.read(filters, confirm)
         if unchanged is not None:
             self._unchanged = {key: unchanged}
         return unchanged is not None
