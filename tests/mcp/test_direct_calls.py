@@ -244,6 +244,36 @@ def test_a_call_keeps_running_while_the_sdk_joins_the_session(tmp_path):
         assert held in {client.receive()["id"] for _ in range(2)}
 
 
+def test_roots_are_read_after_a_slow_start_of_the_sdk(tmp_path):
+    stalled = f"""
+import time
+from cortex.mcp import project
+from cortex.mcp.transports import stdio_sdk
+build = stdio_sdk.build
+stdio_sdk.build = lambda at: time.sleep(project.MCP_ROOTS_SECONDS) or build(at)
+{START}"""
+    (tmp_path / "shop").mkdir()
+    with spawn_server(tmp_path, code=stalled, CORTEX_EMBEDDER_KIND="none") as client:
+        exchange(client, make_opening(make_hello("2025-11-25", capabilities={"roots": {}})))
+        client.send("tools/call", {"name": "cortex_store", "arguments": {"content": "One"}})
+        request = client.receive()
+        client.send("no/such/method")
+        assert "error" in client.receive()
+        response = {"jsonrpc": "2.0", "id": request["id"], "result": {"roots": [{"uri": (tmp_path / "shop").as_uri()}]}}
+
+        (stored,) = exchange(client, json.dumps(response).encode() + b"\n")
+
+    assert stored["result"]["structuredContent"]["project"].startswith("shop")
+
+
+def test_tools_still_work_if_the_sdk_cannot_be_loaded(tmp_path):
+    broken = f"import sys; sys.modules['cortex.mcp.transports.stdio_sdk'] = None; {START}"
+    with connect_client(tmp_path, code=broken, CORTEX_EMBEDDER_KIND="none") as client:
+        assert client.ask("prompts/get", {"name": "recall_briefing"})["error"]["code"] == -32603
+
+        assert client.call("cortex_store", {"content": "One"})["content"] == "One"
+
+
 @pytest.mark.parametrize("code", [SLOW, ONLY_SDK], ids=["direct", "sdk"])
 def test_a_call_that_outlasts_the_input_gets_an_error(tmp_path, code):
     lines = make_opening(make_hello("2025-11-25")) + message("tools/call", 1, {"name": "cortex_hold"})

@@ -151,7 +151,7 @@ class FactWatch:
         reader = ctx.describe_reader("told", project)
         key = reader, len(sources.contexts)
         before = self._unchanged.get(key, UnchangedFacts({}, []))
-        if received.keys() <= before.facts.keys():
+        if received.items() <= before.facts.keys():
             pairs = zip(sources.contexts, before.stamps, strict=True)
             renewed = [each.database.try_read_cached(renew_stamp, stamp) for each, stamp in pairs]
             stamps = [stamp for stamp in renewed if stamp is not None and ctx.now() < stamp.until]

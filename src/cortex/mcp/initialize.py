@@ -115,7 +115,7 @@ def answer_discover(line: bytes, tool_sets: tuple[str, ...] = ("memory",), *, is
     request = read_request(line)
     match request:
         case {"method": "server/discover", "params": {"_meta": dict(meta)}} if "progressToken" not in meta:
-            if read_stateless_client_name(request) is None:
+            if read_stateless_request(request) is None:
                 return None
         case _:
             return None
@@ -127,12 +127,11 @@ def answer_discover(line: bytes, tool_sets: tuple[str, ...] = ("memory",), *, is
     return encode_reply(request["id"], result=result | STATELESS_FIELDS)
 
 
-def read_stateless_client_name(request: Any) -> str | None:
-    """Return the client's name if this is a valid stateless request without arguments, otherwise None."""
+def read_stateless_request(request: Any) -> ClientInfo | None:
+    """Return the client if this is a valid stateless request without arguments, otherwise None."""
     match request:
         case {"params": {"_meta": dict(meta), **rest}} if not rest and is_id(meta.get("progressToken", 0)):
-            client = read_stateless_client(meta) if _is_request(request) else None
-            return client.name if client else None
+            return read_stateless_client(meta) if _is_request(request) else None
     return None
 
 
@@ -163,11 +162,7 @@ def read_handshake(params: Any) -> ClientInfo | None:
 def read_client(line: bytes) -> ClientInfo | None:
     """Return the client that opens a session with this line. Return None unless the SDK is certain to accept it."""
     request = read_request(line)
-    if _is_initialize(request):
-        return read_handshake(request["params"])
-    if read_stateless_client_name(request) is None:
-        return None
-    return read_stateless_client(request["params"]["_meta"])
+    return read_handshake(request["params"]) if _is_initialize(request) else read_stateless_request(request)
 
 
 def encode_reply(request_id: str | int | None, **outcome: object) -> bytes:

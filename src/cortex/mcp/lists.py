@@ -16,7 +16,7 @@ from cortex.mcp.initialize import (
     encode_reply,
     is_id,
     read_request,
-    read_stateless_client_name,
+    read_stateless_request,
 )
 from cortex.parts import TOOL_LIST
 from cortex.settings import Settings
@@ -57,10 +57,10 @@ def handle_list_request(line: bytes, settings: Settings, client_name: str = "") 
 def answer_stateless_list(line: bytes, settings: Settings) -> bytes | None:
     """Respond to a stateless list request. Codex drops a server that takes over a second to respond."""
     request = read_request(line)
-    client_name = read_stateless_client_name(request)
-    if client_name is None or request.get("method") not in METHODS:
+    client = read_stateless_request(request)
+    if client is None or request.get("method") not in METHODS:
         return None
-    return encode_reply(request["id"], result=_make_list(request["method"], settings, client_name) | STATELESS_FIELDS)
+    return encode_reply(request["id"], result=_make_list(request["method"], settings, client.name) | STATELESS_FIELDS)
 
 
 def _make_list(method: str, settings: Settings, client_name: str) -> dict[str, Any]:

@@ -16,6 +16,7 @@ from cortex.settings import project_detection
 
 MCP_ROOTS_SECONDS = 3
 MCP_FOLDERS_MAX = 64
+_ROOTS_STEPS = 30
 
 # Some Windows clients put a path directly after the scheme, so that its drive looks like a host.
 _DRIVE_AS_HOST = re.compile(r"\Afile://(?=[A-Za-z]:)")
@@ -126,10 +127,16 @@ async def _fetch_root(calling: Calling) -> Path | None:
     """Ask the client for its first root folder. Return None if it has none or does not respond in time."""
     if not calling.client.has_roots:
         return None
+    listing = asyncio.ensure_future(calling.list_roots())
     try:
-        async with asyncio.timeout(MCP_ROOTS_SECONDS):
-            uris = await calling.list_roots()
-    except (TimeoutError, ValueError) as error:
-        logger.warning("cannot get the client's roots: %s", str(error) or "it did not respond in time")
-        return None
-    return next(filter(None, map(parse_folder_uri, uris)), None)
+        # Loading the SDK stalls the process. That uses up only one step, so the response can still be read in time.
+        for _ in range(_ROOTS_STEPS):
+            await asyncio.wait([listing], timeout=MCP_ROOTS_SECONDS / _ROOTS_STEPS)
+            if listing.done():
+                return next(filter(None, map(parse_folder_uri, listing.result())), None)
+        logger.warning("cannot get the client's roots: it did not respond within %d s", MCP_ROOTS_SECONDS)
+    except ValueError as error:
+        logger.warning("cannot get the client's roots: %s", error)
+    finally:
+        listing.cancel()
+    return None

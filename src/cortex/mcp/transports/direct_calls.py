@@ -28,9 +28,11 @@ MCP_PENDING_MAX = 2 * limits.MCP_CALLS_MAX
 _OLDEST_VERSION = "2025-06-18"
 _LINE_BYTES_MAX = 256 << 10
 _CONNECTION_CLOSED = {"code": -32000, "message": "Connection closed"}
-_INTERNAL_ERROR = {"code": -32603, "message": "Internal server error"}
+INTERNAL_ERROR = {"code": -32603, "message": "Internal server error"}
 
 logger = logging.getLogger("cortex.mcp.calls")
+
+_catalog = ToolCatalog()
 
 CallId: TypeAlias = int | str
 
@@ -98,7 +100,7 @@ def read_message(line: bytes) -> Message | None:
     """Parse a line. Return None if it is invalid, or if the SDK's parser might read it differently."""
     try:
         message = _decode(line) if len(line) <= _LINE_BYTES_MAX else None
-    except (ValueError, RecursionError):
+    except (msgspec.DecodeError, UnicodeError, RecursionError):
         return None
     return message if message and initialize.is_shallow(message.params) else None
 
@@ -111,7 +113,7 @@ def read_call(message: Message | None, client: ClientInfo | None) -> ToolCall | 
         return None
     try:
         meta = msgspec.convert(message.params, _CallParams).meta
-    except ValueError:
+    except msgspec.ValidationError:
         return None
     if client.version == STATELESS_VERSION:
         client = initialize.read_stateless_client(meta)
@@ -130,7 +132,6 @@ class DirectCalls:
     ) -> None:
         self._get_session = get_session
         self._send = send
-        self._catalog = ToolCatalog()
         self._running: dict[asyncio.Task[None], CallId] = {}
         self._is_closed = False
         self._roots_requests: dict[object, asyncio.Future[object]] = {}
@@ -177,7 +178,7 @@ class DirectCalls:
             response = _encode(id=call.id, error=_CONNECTION_CLOSED)
         except Exception:  # the client must not wait forever
             logger.exception("cannot respond to a tool call")
-            response = _encode(id=call.id, error=_INTERNAL_ERROR)
+            response = _encode(id=call.id, error=INTERNAL_ERROR)
         await self._send(call.id, EncodedResponse(response))
 
     async def _run(self, call: ToolCall, request: object) -> dict[str, Any]:
@@ -188,7 +189,7 @@ class DirectCalls:
         calling = Calling(call.client, "tools/call", call.params, request, partial(self._list_roots, call.id), None)
         if "progressToken" in call.params.get("_meta", {}):
             calling.report_progress = partial(self._report_progress, call, asyncio.current_task())
-        result = await call_tool.call(session, self._catalog.offer(session.settings, session.grant), calling)
+        result = await call_tool.call(session, _catalog.offer(session.settings, session.grant), calling)
         if call.client.version == STATELESS_VERSION:
             return result | {"_meta": initialize.STATELESS_FIELDS["_meta"]}
         return {name: value for name, value in result.items() if name != "resultType"}
@@ -209,6 +210,8 @@ class DirectCalls:
         try:
             await self._send(call_id, _encode(id=request_id, method="roots/list"))
             return [root.uri for root in msgspec.convert(await response, _Roots).roots]
+        except msgspec.ValidationError as error:
+            raise ValueError(str(error)) from None
         finally:
             self._roots_requests.pop(request_id, None)
 

@@ -122,21 +122,30 @@ class Transport:
         return True
 
     async def _feed(self, line: bytes) -> None:
-        if self._client_left or await self._handle_directly(line):
-            return
-        if self._sdk is None:
-            from cortex.mcp.transports.stdio_sdk import SdkSession  # most sessions never need the SDK
-
-            gc.freeze()
-            self._sdk = SdkSession(self._session, self._write)
-            self._sdk.task.add_done_callback(lambda _task: self._end())
-            if self._answered:
-                await self._sdk.replay(self._opening)
-        await self._sdk.feed(line)
-
-    async def _handle_directly(self, line: bytes) -> bool:
-        """Handle a line without the SDK. Return False if the SDK must see it."""
         message = direct_calls.read_message(line)
+        if self._client_left or await self._handle_directly(message, line):
+            return
+        try:
+            sdk = self._sdk or await self._start_sdk()
+        except Exception:  # Cortex may have been upgraded during the session, which can still call its tools
+            logger.exception("cannot load the MCP SDK: restart this session")
+            request_id = message.id if message and isinstance(message.id, int | str) else None
+            await self._outlet.write(initialize.encode_reply(request_id, error=direct_calls.INTERNAL_ERROR))
+        else:
+            await sdk.feed(line)
+
+    async def _start_sdk(self) -> "SdkSession":
+        from cortex.mcp.transports.stdio_sdk import SdkSession  # most sessions never need the SDK
+
+        gc.freeze()
+        self._sdk = SdkSession(self._session, self._write)
+        self._sdk.task.add_done_callback(lambda _task: self._end())
+        if self._answered:
+            await self._sdk.replay(self._opening)
+        return self._sdk
+
+    async def _handle_directly(self, message: direct_calls.Message | None, line: bytes) -> bool:
+        """Handle a line without the SDK. Return False if the SDK must see it."""
         if message is None:
             return False
         if message.is_notification_or_response:

@@ -33,9 +33,12 @@ class Stamp(NamedTuple):
 
 
 class UnchangedFacts(NamedTuple):
-    """The project of each fact, by id, and a stamp for each database. They are unchanged while the stamps renew."""
+    """The project of each fact, by its id and recorded time, and a stamp for each database.
 
-    facts: Mapping[str, str]
+    The facts are unchanged while the stamps renew.
+    """
+
+    facts: Mapping[tuple[str, str], str]
     stamps: list[Stamp]
 
 
@@ -64,14 +67,14 @@ def confirm_unchanged(
     if all(
         now < stamp.until and renew_stamp(tx, stamp) for (tx, _), stamp in zip(sources, before.stamps, strict=False)
     ):
-        facts = {fact_id: project for fact_id, project in before.facts.items() if fact_id in received}
-    others = {fact_id: recorded_at for fact_id, recorded_at in received.items() if fact_id not in facts}
+        facts = {revision: project for revision, project in before.facts.items() if revision in received.items()}
+    others = dict(revision for revision in received.items() if revision not in facts)
     checked = check_received(sources, now, others)
     if checked.corrections or checked.elsewhere:
         return None
     # A fact that is not valid, such as the original of a move, depends on other projects. It is checked every time.
     for tx, _ in sources:
-        facts.update(_list_valid(tx, now, others))
+        facts |= {(fact_id, others[fact_id]): project for fact_id, project in _list_valid(tx, now, others)}
     names = tuple(sorted(set(facts.values())))
     wall = min(now, clock())
     stamps = [
