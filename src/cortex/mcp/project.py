@@ -19,7 +19,7 @@ MCP_FOLDERS_MAX = 64
 _ROOTS_STEPS = 30
 
 # Some Windows clients put a path directly after the scheme, so that its drive looks like a host.
-_DRIVE_AS_HOST = re.compile(r"\Afile://(?=[A-Za-z]:)")
+_DRIVE_AS_HOST = re.compile(r"^file://(?=[A-Za-z]:)")
 
 logger = logging.getLogger("cortex.mcp.workplace")
 

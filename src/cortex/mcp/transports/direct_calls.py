@@ -134,7 +134,7 @@ class DirectCalls:
         self._send = send
         self._running: dict[asyncio.Task[None], CallId] = {}
         self._is_closed = False
-        self._roots_requests: dict[object, asyncio.Future[object]] = {}
+        self._roots_requests: dict[object, asyncio.Future[Message]] = {}
         self._request_numbers = count(1)
 
     async def start(self, call: ToolCall, request: object = None) -> asyncio.Task[None]:
@@ -155,7 +155,7 @@ class DirectCalls:
                 if str(call_id) == str(message.params.get("requestId")) and not task.cancelling():
                     task.cancel()
         elif (response := self._roots_requests.pop(message.id, None)) and not response.done():
-            response.set_result(message.result)
+            response.set_result(message)
 
     async def drain(self) -> None:
         if self._running:
@@ -209,7 +209,10 @@ class DirectCalls:
         response = self._roots_requests[request_id] = asyncio.get_running_loop().create_future()
         try:
             await self._send(call_id, _encode(id=request_id, method="roots/list"))
-            return [root.uri for root in msgspec.convert(await response, _Roots).roots]
+            reply = await response
+            if reply.error is not UNSET:
+                raise ValueError(reply.error.get("message"))
+            return [root.uri for root in msgspec.convert(reply.result, _Roots).roots]
         except msgspec.ValidationError as error:
             raise ValueError(str(error)) from None
         finally:
