@@ -97,7 +97,8 @@ def generate_requests(seed, hello, count):
         for *parents, name in source.sample(PATHS, source.choice([0, 1, 1, 2])):
             with suppress(LookupError, TypeError):  # the first change replaced the parent
                 change_field(request, parents, name, source)
-        if "id" in request and not (isinstance(request.get("result"), dict) and request.get("method") != "tools/call"):
+        is_call = request.get("method") == "tools/call" and isinstance(request.get("params"), dict)
+        if "id" in request and (is_call or not isinstance(request.get("result"), dict)):
             yield json.dumps(request, ensure_ascii=source.random() < 0.5).encode(errors="backslashreplace") + b"\n"
 
 

@@ -33,6 +33,10 @@ class Calling:
     sdk_context: "ServerRequestContext[Any, Any] | None" = None
 
 
+class EncodedResponse(bytes):
+    """The encoded response to a request, unlike the other messages that are sent while it runs."""
+
+
 class ProtocolError(Exception):
     """A failure that is sent as a JSON-RPC error, instead of a tool's error result."""
 

@@ -20,8 +20,7 @@ from mcp.types import (
 
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.errors import Conflict, CortexError
-from cortex.mcp.calling import format_error
-from cortex.mcp.transports.direct_calls import EncodedResponse
+from cortex.mcp.calling import EncodedResponse, format_error
 
 # A two-byte JSON value takes 200 bytes in memory. A full batch of facts has about 100,000 values.
 MCP_VALUES_MAX = 1 << 18

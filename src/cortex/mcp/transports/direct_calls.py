@@ -16,7 +16,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType
 from cortex.base import limits
 from cortex.errors import CortexError
 from cortex.mcp import call_tool, initialize
-from cortex.mcp.calling import Calling, ProtocolError, to_protocol_error
+from cortex.mcp.calling import Calling, EncodedResponse, ProtocolError, to_protocol_error
 from cortex.mcp.initialize import STATELESS_VERSION, ClientInfo
 from cortex.mcp.session import ClientSession
 from cortex.mcp.tools import ToolCatalog
@@ -35,10 +35,6 @@ logger = logging.getLogger("cortex.mcp.calls")
 _catalog = ToolCatalog()
 
 CallId: TypeAlias = int | str
-
-
-class EncodedResponse(bytes):
-    """A response, unlike the other messages that a call sends."""
 
 
 class _Root(Struct):
