@@ -79,7 +79,7 @@ _OPEN_CAPABILITIES = {"experimental", "extensions"}
 
 
 class ClientInfo(NamedTuple):
-    """What a client says of itself, in its handshake or in a stateless request. `version` is the protocol's."""
+    """A client, as described by its handshake or by a stateless request. `version` is the protocol's."""
 
     version: str
     name: str

@@ -27,7 +27,7 @@ from cortex.settings import Settings
 EMBED_FEW_MS = 500
 EMBED_BACKLOG_MS = 50
 
-# Each model's vector for the neutral prompt. Every hook opens the memory anew, with an empty query cache.
+# Each model's vector for the neutral prompt. Every hook reopens the memory, with an empty query cache.
 _neutral_vectors: dict[str, Any] = {}
 
 
