@@ -139,3 +139,10 @@ def test_setting_overrides_everything_else(tmp_path: Path) -> None:
 )
 def test_file_uri_maps_to_a_local_folder(uri: str, folder: Path | None) -> None:
     assert folder == parse_folder_uri(uri)
+
+
+def test_a_drive_in_place_of_the_host_is_part_of_the_path() -> None:
+    folder = parse_folder_uri("file://C:/Users/ana/shop")
+
+    assert folder is not None
+    assert folder == parse_folder_uri("file:///C:/Users/ana/shop")
