@@ -39,7 +39,7 @@ FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds 
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
 # The marks of reviewed projects (`memory/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
-ADMITTED = f"{PREFIX}30"  #: The fact's latest revision was admitted: 1 by a maintainer, 2 by a publisher, 3 by votes
+ADMITTED = f"{PREFIX}30"  #: A fact was admitted: 1 by a maintainer, 2 a publisher, 3 votes or a checker, 0 undone
 POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the facts that it had, or open (0)
 # The marks of subscriptions (`memory/subscriptions/DESIGN.md`).
 COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
