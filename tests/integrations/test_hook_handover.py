@@ -243,6 +243,15 @@ def test_work_that_was_taken_over_is_no_longer_offered(home):
     assert "Unfinished work" not in recall(home, "continue")
 
 
+def test_request_to_continue_says_if_there_is_no_session(home):
+    assert "no agent session to continue" in recall(home, "continue")
+    assert "no agent session to continue" not in recall(home, "continue the invoice export for all customers")
+
+    begin_work(home)
+
+    assert "no agent session to continue" not in recall(home, "continue")
+
+
 def test_asking_about_the_work_does_not_end_the_offer(home):
     begin_work(home).let_pass(60)
     second = AgentSession(home, "second")

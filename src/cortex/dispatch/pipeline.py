@@ -44,11 +44,13 @@ def hand_over(call: OperationCall, request: Request[R]) -> Awaitable[R]:
         return call.proceed(request)
     from cortex.memory.sessions import recent_sessions
 
-    if not os.access(recent_sessions.locate_list(call.backend.settings.home), os.F_OK):
+    recall = cast("Recall", request)
+    # `recall continue` also reports that there are no sessions.
+    if recall.query != "continue" and not os.access(recent_sessions.locate_list(call.backend.settings.home), os.F_OK):
         return call.proceed(request)
     from cortex.ingest.sessions import steps
 
-    return cast("Awaitable[R]", steps.add_unfinished_work(call, cast("Recall", request)))
+    return cast("Awaitable[R]", steps.add_unfinished_work(call, recall))
 
 
 def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:

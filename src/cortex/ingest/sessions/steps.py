@@ -64,7 +64,9 @@ async def _add_work(call: OperationCall, request: Recall) -> Briefing:
         rest = structs.replace(request, query=subject, max_tokens=budget - briefings.measure_handover(handover))
         return briefings.add_handover(await call.proceed(rest), handover)
     briefing = await call.proceed(request)
-    if tasks.find_continuation(query):  # It names no session, or the budget is too small.
+    if not states and tasks.is_bare_continuation(query):
+        notes = ["Cortex knows of no agent session to continue in this project."]
+    elif tasks.find_continuation(query):  # It names no session, or the budget is too small.
         notes = unfinished.list_unfinished(unfinished.drop_continued(states), briefing.max_tokens // 2)
     else:
         notes = [] if own and query else list(filter(None, [unfinished.announce_work(states)]))
