@@ -111,6 +111,22 @@ def test_every_part_of_the_installed_wheel_works() -> None:
     assert check_install(install_wheel() / "bin") == ALL_PARTS_WORK
 
 
+def read_first_commands(page: str) -> str:
+    return (ROOT / page).read_text(encoding="utf-8").split("```sh\n")[1].split("```")[0]
+
+
+def test_the_first_commands_of_the_manual_work_in_a_new_clone(home: Path) -> None:
+    clone = shutil.copytree(copy_sources(), home / "clone")
+    commands = read_first_commands("docs/getting-started/install.md")
+    variables = confine_installers(home) | {"PIP_CONSTRAINT": ROOT / "constraints.txt", "CORTEX_EMBEDDER_KIND": "none"}
+
+    output = run_installer("bash", "-ec", commands, cwd=clone, **variables)
+
+    assert "Send invoices on Wednesdays" in output
+    assert (clone / ".venv" / "bin" / "cortex").exists()
+    assert commands.endswith(read_first_commands("README.md").replace(" && ", "\n"))
+
+
 def test_uvx_runs_the_wheel(home: Path) -> None:
     uvx = ["uvx", *LOCKED, "--python", find_system_python() or sys.executable, "--from", find_source("wheel")]
 

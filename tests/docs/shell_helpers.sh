@@ -66,6 +66,24 @@ write_earlier_conversation() {
 END
 }
 
+# Run `cortex` at a terminal, and type $1 at its questions.
+run_at_terminal() {
+  printf '%b' "$1" | python -c 'import os, pty, sys
+sys.exit(os.waitstatus_to_exitcode(pty.spawn([sys.executable, "-m", "cortex", *sys.argv[1:]])))' "${@:2}"
+}
+
+# Print the text that a hook's reply adds to the agent's context.
+print_hook_context() {
+  python -c 'import json, sys; print(json.load(sys.stdin)["hookSpecificOutput"]["additionalContext"])'
+}
+
+# Commit a rule file whose tax is not that of the sample repository.
+commit_wrong_rule() {
+  printf '# Shop\n\n## Billing\n\nEvery charge includes a tax of 19%%.\n\n## Style\n\nKeep functions short.\n' >CLAUDE.md
+  git add CLAUDE.md
+  git commit -qm "Add rules"
+}
+
 # Start a scripted model that checks statements about the sample repository. It listens on the port $1.
 start_checking_model() {
   python - "$1" <<'END' &

@@ -8,6 +8,8 @@ The `sh` blocks of a page run in order in one `bash -e`, in an empty folder and 
   `cortex serve` and of the MCP server are changed to match. So a page can simply say `http://127.0.0.1:8484`.
 - After a line that starts a Cortex server with `&`, the shell waits until that server listens.
 - A block after `<!-- not run: reason -->` is not run. Its `cortex` commands and options must still exist.
+- In the README and the tutorials, each `text` block must be part of the page's output. `…` stands for any text, and
+  ids, dates, ages and host names may differ.
 - Short `cortex` commands run as forks (see `forked_cortex.py`). With CORTEX_TESTS=full, each starts an interpreter.
 
 `pytest tests/docs -k guides/sessions -s` prints the output of every block.
@@ -41,6 +43,7 @@ from sampling import PROFILE
 
 HERE = Path(__file__).parent
 DOCS = HERE.parents[1] / "docs"
+README = "../README.md"
 SERVE_PORT = 8484
 MCP_PORT = 9999
 DOCUMENTED_PORTS = (*range(SERVE_PORT, 8490), MCP_PORT)
@@ -54,6 +57,8 @@ BLOCK = re.compile(
     r"(?P<skip><!-- not run: [^\n]+ -->\s*\n)?^(?P<indent> *)```sh\n(?P<text>.*?)^(?P=indent)```$",
     re.DOTALL | re.MULTILINE,
 )
+SHOWN_OUTPUT = re.compile(r"^```text\n(.*?)^```$", re.DOTALL | re.MULTILINE)
+VARYING_TEXT = re.compile(r"\b(?:[0-9a-f]{8}|\d{4}-\d\d-\d\d|\d+[smhd])\b|(?<=\w@)[\w.-]+")
 BACKGROUND_SERVER = re.compile(r"^[^#\n]*\bcortex\b(?:.|\\\n)* (?:serve|ui|mcp start)\b(?:.|\\\n)*(?<!&)&(?= *(?:#.*)?$)", re.MULTILINE)  # fmt: skip
 
 needs_linux = pytest.mark.skipif(sys.platform != "linux", reason="a page's processes are found in /proc")
@@ -68,6 +73,27 @@ class Block:
 
 def list_pages(*folders: str) -> list[str]:
     return [f"{folder}/{path.name}" for folder in folders for path in sorted((DOCS / folder).glob("*.md"))]
+
+
+def list_runnable_pages() -> list[str]:
+    return [README, *list_pages("getting-started", "guides")]
+
+
+def name_setup(page: str) -> str:
+    return page.removeprefix("../").removesuffix(".md").replace("/", "-").lower()
+
+
+def find_unprinted_outputs(markdown: str, output: str) -> list[str]:
+    """Return the page's `text` blocks that are not part of this output."""
+
+    def normalize(text: str) -> str:
+        return " ".join(VARYING_TEXT.sub("*", text).split())
+
+    def is_printed(block: str) -> bool:
+        parts = [re.escape(normalize(part)) for part in block.split("…")]
+        return re.search(".*?".join(parts), normalize(output)) is not None
+
+    return [block for block in SHOWN_OUTPUT.findall(markdown) if not is_printed(block)]
 
 
 def parse_blocks(markdown: str) -> list[Block]:
@@ -244,12 +270,13 @@ def find_unknown_word(arguments: list[str]) -> str | None:
 
 @needs_linux
 @needs_model
-@pytest.mark.parametrize("page", list_pages("getting-started", "guides"))
+@pytest.mark.parametrize("page", list_runnable_pages())
 def test_page_runs(page: str, tmp_path: Path) -> None:
-    blocks = [block for block in parse_blocks((DOCS / page).read_text()) if block.is_run]
+    markdown = (DOCS / page).read_text()
+    blocks = [block for block in parse_blocks(markdown) if block.is_run]
     if any("cortex mirror" in block.text for block in blocks):
         pytest.importorskip("surrealdb")
-    setup = HERE / "setup" / Path(page.replace("/", "-")).with_suffix(".sh")
+    setup = HERE / "setup" / f"{name_setup(page)}.sh"
     # A copy, because a page may remove the model.
     shutil.copytree(MODEL_FOLDER, tmp_path / "home" / ".cache" / "cortex" / "models" / MODEL_FOLDER.name)
 
@@ -258,6 +285,17 @@ def test_page_runs(page: str, tmp_path: Path) -> None:
     shutil.rmtree(tmp_path / "home" / ".cache", ignore_errors=True)
     if failure:
         pytest.fail(f"docs/{page}: {failure}", pytrace=False)
+    if not page.startswith("guides/"):
+        output = "".join(log.read_text(errors="replace") for log in tmp_path.glob("*.log"))
+        assert find_unprinted_outputs(markdown, output) == []
+
+
+def test_output_that_was_not_printed_is_found() -> None:
+    page = "```text\n1a2b3c4d  Pay on … (ann@laptop, 6d)\n```\n```text\nPay on Fridays\n```\n"
+
+    unprinted = find_unprinted_outputs(page, "9f8e7d6c Pay on\n  Mondays (ann@ci-7, 2s)")
+
+    assert unprinted == ["Pay on Fridays\n"]
 
 
 @pytest.mark.parametrize("page", list_pages("getting-started", "guides", "concepts"))
@@ -272,7 +310,7 @@ def test_commands_that_are_not_run_exist(page: str) -> None:
 
 
 def test_every_setup_file_has_a_page() -> None:
-    pages = {page.replace("/", "-").removesuffix(".md") for page in list_pages("getting-started", "guides")}
+    pages = {name_setup(page) for page in list_runnable_pages()}
 
     assert set() == {path.stem for path in (HERE / "setup").glob("*.sh")} - pages
 

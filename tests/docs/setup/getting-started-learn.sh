@@ -35,10 +35,7 @@ END
 chmod +x "$HOME/bin/claude"
 
 # Run `cortex` at a terminal, and agree to its question.
-agree() {
-  echo y | python -c 'import os, pty, sys
-sys.exit(os.waitstatus_to_exitcode(pty.spawn([sys.executable, "-m", "cortex", *sys.argv[1:]])))' "$@"
-}
+agree() { run_at_terminal 'y\n' "$@"; }
 
 # Run a command. Its output must match the pattern $1.
 expect() {

@@ -1,9 +1,7 @@
 # A repository with a wrong rule, and a scripted model.
 export CORTEX_RESIDENT=off CORTEX_EMBEDDER_KIND=none
 create_shop
-printf '# Shop\n\n## Billing\n\nEvery charge includes a tax of 19%%.\n\n## Style\n\nKeep functions short.\n' >CLAUDE.md
-git add CLAUDE.md
-git commit -qm "Add rules"
+commit_wrong_rule
 start_checking_model 8485
 
 cortex() {
