@@ -15,6 +15,8 @@ from suites import describe_missing
 ROOT = Path(__file__).parents[1]
 # All tests and runs share these folders, because compiling a release takes longer than most of its tests.
 RELEASES = ROOT / ".venv" / "releases"
+# The commit of each version, as the changelog's last table lists them.
+COMMITS = dict(re.findall(r"(?m)^\| ([\d.]+) \| `(\w+)` \|", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")))
 
 
 def use_release(commit: str) -> dict[str, str]:

@@ -9,7 +9,7 @@ import pytest
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.client.reviewed import NEW, RULE, SHOP, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
-from tests.earlier_releases import use_release
+from tests.earlier_releases import COMMITS, use_release
 from tests.mcp.client import environment
 
 import cortex
@@ -19,8 +19,6 @@ from cortex.cluster.sync.member_loop import MemberLoop
 from cortex.ops.facts.project_policy import SetProject
 from cortex.settings.connections import update_connections
 from hook_timeouts import PATIENT_CORTEX
-
-RELEASES = ("17265ba", "9555fec8", "c4424911", "7210cd63", "2f9b56ae")
 
 
 def vote_as_members(team, fact_id, vote):
@@ -95,7 +93,7 @@ def test_outsider_can_tell_who_admitted_a_fact(team):
 def test_verifiers_of_all_releases_accept_both_logs(team):
     *_, paths = export_logs(team)
 
-    for release in RELEASES:
+    for release in COMMITS.values():
         script = Path(use_release(release)["PYTHONPATH"], "cortex/verify.py")
         for path in paths:
             done = subprocess.run([sys.executable, "-I", script, path], capture_output=True, text=True, check=False)
