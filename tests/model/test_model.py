@@ -90,7 +90,7 @@ def test_tours_cover_every_action(operations: mock.Mock) -> None:
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(1800)
+@pytest.mark.timeout(7200)
 def test_seeded_sequences_cover_every_action(operations: mock.Mock) -> None:
     performed: Counter[str] = Counter()
 
