@@ -66,6 +66,7 @@ def _verify_through_resident(tmp_path_factory: pytest.TempPathFactory) -> Iterat
         return msgspec.convert(output, report_type)
 
     with closing(Machine(tmp_path_factory.mktemp("resident"))) as machine, pytest.MonkeyPatch.context() as patch:
+        machine.environ.pop("USERPROFILE", None)  # The resident process refuses a client with another value.
         with machine.open() as memory:
             memory.store("A database lets the resident process start")
         machine.start_resident()
