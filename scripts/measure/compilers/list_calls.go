@@ -17,11 +17,12 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 )
 
 var modulePattern = regexp.MustCompile(`(?m)^module\s+"?([^\s"]+)`)
+var ignoredFolder = regexp.MustCompile(`(^|/)(testdata|vendor)(/|$)`)
+var uncallable = map[string]bool{"init": true, "main": true, "_": true}
 
 type clone struct {
 	root     string
@@ -97,7 +98,7 @@ func (c *clone) listFile(file *ast.File, info *types.Info) {
 		switch node := node.(type) {
 		case *ast.FuncDecl:
 			function, isFunction := info.Defs[node.Name].(*types.Func)
-			if isFunction && !slices.Contains([]string{"init", "main", "_"}, node.Name.Name) {
+			if isFunction && !uncallable[node.Name.Name] {
 				_, line := c.locate(node.Name.Pos())
 				fmt.Fprintf(c.output, "function\t%s\t%s\t%d\t%s\n", c.identify(function), name, line, node.Name.Name)
 				if node.Recv != nil {
@@ -167,7 +168,7 @@ func main() {
 	c.standard = importer.ForCompiler(c.files, "source", nil)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		folder := path.Dir(input.Text())
-		if parts := strings.Split(folder, "/"); !slices.Contains(parts, "testdata") && !slices.Contains(parts, "vendor") {
+		if !ignoredFolder.MatchString(folder) {
 			c.folders[findImportPath(c.root, folder)] = filepath.Join(c.root, folder)
 		}
 	}
