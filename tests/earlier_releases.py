@@ -17,6 +17,7 @@ ROOT = Path(__file__).parents[1]
 RELEASES = ROOT / ".venv" / "releases"
 # The commit of each version, as the changelog's last table lists them.
 COMMITS = dict(re.findall(r"(?m)^\| ([\d.]+) \| `(\w+)` \|", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")))
+assert len(COMMITS) >= 6, "the table of releases in CHANGELOG.md has changed its format"
 
 
 def use_release(commit: str) -> dict[str, str]:
