@@ -162,3 +162,18 @@ def test_a_forgotten_id_is_not_stored_with_the_former_text_of_an_edited_line(mem
     assert report.stored == 0
     assert report.revised == 1
     assert report.skipped == 1
+
+
+@pytest.mark.parametrize("end_missing", [True, False])
+def test_two_rows_that_are_edited_to_the_same_text_both_end(memory: Memory, tmp_path: Path, end_missing: bool) -> None:
+    path = tmp_path / "n.csv"
+    path.write_text("name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,\nAna Ruiz,,billing\n")
+    take(memory, path, "csv", "shop", end_missing=False)
+
+    path.write_text("name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,billing\nAna Ruiz,Rome,billing\n")
+    report = take(memory, path, "csv", "shop", end_missing=end_missing)
+    take(memory, path, "csv", "fresh", end_missing=False)
+
+    assert list_current(memory, "shop") == list_current(memory, "fresh")
+    assert report.stored == 1
+    assert report.ended == 2

@@ -257,7 +257,9 @@ class DocumentUpdate:
             if verdict.earlier or verdict.revisions or verdict.shared_id:
                 verdicts.append(verdict)
         stored = self._find_copies(tx, accepted, now)
-        own = set(map(id, stored))
+        # Only the first of equal entries becomes a fact. The earlier versions of the others are ended by `finish`.
+        firsts = {hash_fact(new): new for new in reversed(stored)}
+        own = set(map(id, firsts.values()))
         return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
@@ -720,6 +722,12 @@ class DocumentUpdate:
 def _has_own_key(fact: Fact) -> bool:
     """Check whether a fact's key is made of its file's name and its headings or record id."""
     return is_section(fact) or file_parts.is_record_key(fact.key, fact.meta)
+
+
+def hash_fact(fact: RevisionContent) -> int:
+    """Hash the fields that make one entry a duplicate of another."""
+    times = (fact.dated and fact.valid_from, fact.valid_until)
+    return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
 
 
 def _hash_entry(item: Item) -> int:
