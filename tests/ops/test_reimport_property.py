@@ -9,9 +9,11 @@ from typing import Any
 import pytest
 from format_writers import WRITERS, Note, list_exported
 
+from cortex.errors import NotFound
 from cortex.importers import readers
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
-from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.pin import PinFact
+from cortex.ops.facts.read import ListFacts, ReadHistory
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from memory_harness import Memory
 from sampling import examples
@@ -164,16 +166,39 @@ def test_a_forgotten_id_is_not_stored_with_the_former_text_of_an_edited_line(mem
     assert report.skipped == 1
 
 
+UNMERGED = "name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,\nAna Ruiz,,billing\n"
+MERGED = "name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,billing\nAna Ruiz,Rome,billing\n"
+
+
 @pytest.mark.parametrize("end_missing", [True, False])
 def test_two_rows_that_are_edited_to_the_same_text_both_end(memory: Memory, tmp_path: Path, end_missing: bool) -> None:
     path = tmp_path / "n.csv"
-    path.write_text("name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,\nAna Ruiz,,billing\n")
+    path.write_text(UNMERGED)
     take(memory, path, "csv", "shop", end_missing=False)
 
-    path.write_text("name,city,team\nBen Ito,Oslo,sales\nAna Ruiz,Rome,billing\nAna Ruiz,Rome,billing\n")
+    path.write_text(MERGED)
     report = take(memory, path, "csv", "shop", end_missing=end_missing)
     take(memory, path, "csv", "fresh", end_missing=False)
 
     assert list_current(memory, "shop") == list_current(memory, "fresh")
     assert report.stored == 1
     assert report.ended == 2
+
+
+@pytest.mark.parametrize("pinned", [0, 1])
+def test_a_merged_row_has_the_pin_and_history_of_both_rows(memory: Memory, tmp_path: Path, pinned: int) -> None:
+    path = tmp_path / "n.csv"
+    path.write_text(UNMERGED)
+    take(memory, path, "csv", "shop", end_missing=False)
+    rows = sorted(fact.id for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+    memory.call(PinFact(id=rows[pinned]))
+
+    path.write_text(MERGED)
+    take(memory, path, "csv", "shop", end_missing=False)
+
+    (merged,) = (fact for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+    assert merged.pinned
+    memory.call(ForgetFact(id=merged.id))
+    for fact_id in rows:
+        with pytest.raises(NotFound):
+            memory.call(ReadHistory(id=fact_id))

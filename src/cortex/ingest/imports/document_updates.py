@@ -105,6 +105,8 @@ class DocumentUpdate:
         self._earlier: dict[int, str] = {}
         # The facts that ended when their next versions were stored.
         self._continued: set[str] = set()
+        # The facts whose entries were edited to equal another new entry, each with the id of that entry's fact.
+        self._merged: dict[str, str] = {}
         # The facts whose entries were deleted from the file.
         self._deleted: set[str] = set()
         # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
@@ -260,6 +262,9 @@ class DocumentUpdate:
         # Only the first of equal entries becomes a fact. The earlier versions of the others are ended by `finish`.
         firsts = {hash_fact(new): new for new in reversed(stored)}
         own = set(map(id, firsts.values()))
+        for verdict in verdicts:
+            if verdict.earlier and id(verdict.new) not in own and (first := firsts.get(hash_fact(verdict.new))):
+                self._merged[verdict.earlier.id] = first.id
         return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
@@ -652,7 +657,7 @@ class DocumentUpdate:
         self._deleted = ending | self._outlived
         blocked = {fact.key for fact in gone if fact.id not in ending}
         endings = [
-            Ending(fact, self._hides_entry(fact))
+            Ending(fact, self._hides_entry(fact), self._merged.get(fact.id))
             for fact in (*gone, *past)
             if fact.id in ending or (fact.key not in blocked and self._hides_entry(fact))
         ]
