@@ -36,7 +36,7 @@ PUBLIC_MODULES = """
     opentelemetry.exporter.otlp.proto.http.trace_exporter packaging.markers prometheus_client.core
     prometheus_client.parser prometheus_client.registry psycopg.abc psycopg.conninfo python_multipart.exceptions
     redis.asyncio rich.console rich.progress starlette.applications starlette.datastructures starlette.exceptions
-    starlette.requests starlette.responses starlette.routing starlette.types structlog.processors structlog.typing
+    starlette.requests starlette.responses starlette.routing starlette.types
     usearch.index websockets.exceptions websockets.sync.client websockets.typing websockets.uri
 """
 # The classes that are meant to be extended, or of which we override only documented methods.

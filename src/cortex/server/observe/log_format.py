@@ -7,35 +7,37 @@ import json
 import logging
 import time
 
-from structlog.processors import JSONRenderer, format_exc_info
-from structlog.typing import EventDict, WrappedLogger
-
 # The attributes of every record, and those that other formatters leave on it. The others came from `extra`.
 _STANDARD = frozenset({*vars(logging.makeLogRecord({})), "message", "asctime"})
 _QUOTED = frozenset(" \"'=\\")
 
 
 class LineFormatter(logging.Formatter):
-    """A formatter for "text" or "json". structlog's own copies each record, which doubles the cost of a line."""
+    """A formatter for "text" or "json". structlog would do the same, but importing it takes 5 MB of a small server."""
 
     def __init__(self, form: str) -> None:
         super().__init__()
-        self._render = JSONRenderer() if form == "json" else _render_text
+        self._render = _render_json if form == "json" else _render_text
 
     def format(self, record: logging.LogRecord) -> str:
         at = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(record.created))
-        event: EventDict = {
+        event: dict[str, object] = {
             "time": f"{at}.{int(record.msecs):03}Z",
             "level": record.levelname.lower(),
             "logger": record.name,
             "event": record.getMessage(),
             **{name: value for name, value in vars(record).items() if name not in _STANDARD and value is not None},
-            "exc_info": record.exc_info,
         }
-        return str(self._render(None, "", format_exc_info(None, "", event)))
+        if record.exc_info and record.exc_info[0] is not None:
+            event["exception"] = self.formatException(record.exc_info)
+        return self._render(event)
 
 
-def _render_text(_logger: WrappedLogger, _name: str, event: EventDict) -> str:
+def _render_json(event: dict[str, object]) -> str:
+    return json.dumps(event, default=repr)
+
+
+def _render_text(event: dict[str, object]) -> str:
     """Render `time level logger message name=value …`, followed by any traceback, indented."""
     prefix = [str(event.pop(name)) for name in ("time", "level", "logger")]
     message = event.pop("event")

@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from logging.handlers import QueueHandler, QueueListener
 from typing import Any, TextIO
 
+from cortex.server.observe.log_format import LineFormatter
 from cortex.server.request_info import CURRENT
 from cortex.settings import Settings
 
@@ -25,7 +26,7 @@ _LEVEL_OF_OTHERS = logging.WARNING
 @contextmanager
 def log_to(settings: Settings, stream: TextIO | None = None) -> Iterator[None]:
     output = logging.StreamHandler(sys.stderr if stream is None else stream)
-    output.setFormatter(_LazyFormatter(settings.log_format))
+    output.setFormatter(LineFormatter(settings.log_format))
     waiting: queue.Queue[Any] = queue.Queue(LOG_LINES_WAITING_MAX)
     handler = _DroppingQueueHandler(waiting)
     listener = QueueListener(waiting, output)
@@ -75,19 +76,3 @@ class _DroppingQueueHandler(QueueHandler):
             self._dropped += 1
         else:
             self._dropped = 0
-
-
-class _LazyFormatter(logging.Formatter):
-    """A formatter that imports the real one on the first record, to keep start-up fast."""
-
-    def __init__(self, form: str) -> None:
-        super().__init__()
-        self._form = form
-        self._formatter: logging.Formatter | None = None
-
-    def format(self, record: logging.LogRecord) -> str:
-        if self._formatter is None:
-            from cortex.server.observe.log_format import LineFormatter  # structlog is slow to import
-
-            self._formatter = LineFormatter(self._form)
-        return self._formatter.format(record)

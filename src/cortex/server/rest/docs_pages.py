@@ -12,7 +12,6 @@ from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
-from jinja2 import Environment
 from markupsafe import Markup, escape
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -64,6 +63,8 @@ class DocsApp:
 
 def render_page(routes: tuple[HttpRoute, ...], document: openapi.Schema) -> tuple[str, str]:
     """Return the HTML reference page and its inline style sheet."""
+    from jinja2 import Environment  # It takes 2 MB, and a small server may never show a page.
+
     subjects: dict[str, list[dict[str, Any]]] = {subject: [] for subject in openapi.SUBJECTS}
     for route in routes:
         spec = document["paths"][route.path][route.method.lower()]
