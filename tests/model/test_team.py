@@ -9,6 +9,10 @@ QUICK_SEEDS = range(3)
 SOAK_ACTIONS = 10_000
 
 SCRIPTS = {
+    "a device returns the text of a hosted client's preference when it ends it": """
+        start(bo='device'); store_preference(at='ana/second', project='stock', by='hosted'); store(at='bo/shop')
+        store_as_agent(at='bo/shop', replaces='shared'); store_as_agent(at='bo/shop', project='stock', replaces='shared')
+    """,
     "rules stay current after their first importer has left, through a force-push and a restore": """
         start(layout='docs'); import_and_leave(); connect(); connect(at='bo/shop'); push(change='add'); read_rules()
         force_push(at='bo/shop', change='delete'); read_rules(at='bo/shop'); fetch(at='ana/shop'); read_rules()

@@ -73,6 +73,7 @@ def store_preference(world: TeamWorld, at: str, by: str, project: str | None) ->
         note = _add_note(world, target, target.server.name, PREFERENCE, person.name)
         marker = note.copies[target.server.name]
         target.server.received.add(marker)
+        target.server.allowed.add(marker)  # even if its author has not connected the project
         reply, _ = call_as_hosted(world, target, "cortex_store", content=write_sentence(marker), type=PREFERENCE)
         check_audience(world, note, reply["audience"])
         return
