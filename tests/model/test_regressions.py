@@ -11,6 +11,10 @@ from tests.model.sequences import Sequence, replay
 from cortex.client import retries
 
 SCRIPTS = {
+    "an episode loses the quote of a lesson that was brought back, shared and forgotten by a colleague": """
+        start(sources=('memory',), is_client=True); end_session(has_lesson=True); retract_and_undo(); share_private()
+        forget_on_hub()
+    """,
     "a device's private replacement is not doubled by its undone retraction": """
         start(sources=('memory', 'team'), has_hub=True); replace(is_private=True); end_session(has_lesson=True)
         back_up(); review(undo=True, decision='retract', pick=1); restore_deleted_database()

@@ -200,11 +200,16 @@ async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
 
 
 async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> None:
-    """Record which episode quotes a lesson, so that forgetting the shared fact also removes the quote."""
-    for lesson in await both.ctx.database.read(captured.list_lessons):
-        if lesson.id == fact.id:
-            link = captured.SharedLesson(fact.id, shared_id, lesson.session_key)
-            await both.ctx.database.write(partial(captured.add_shared_lesson, lesson=link))
+    """Record which episode quotes a lesson, so that forgetting the shared fact also removes the quote.
+
+    The link has the id of the lesson's first version, because only that id identifies the quoted words.
+    """
+    database = both.ctx.database
+    lessons = {lesson.id: lesson for lesson in await database.read(captured.list_lessons)}
+    version_ids = await database.read(partial(histories.list_versions, fact_id=fact.id))
+    if first := next((lessons[one] for one in version_ids if one in lessons), None):
+        link = captured.SharedLesson(first.id, shared_id, first.session_key)
+        await database.write(partial(captured.add_shared_lesson, lesson=link))
 
 
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
