@@ -10,6 +10,9 @@ QUICK_SEEDS = range(2)
 SOAK_ACTIONS = 10_000
 
 SCRIPTS = {
+    "a restore keeps a replacement that is newer than its backup": """
+        start(shop='open'); back_up(); store_rival(kind='decision', way='replaces', pick=1, by='ana'); restore()
+    """,
     "one person's tools neither admit nor hide a fact, but two people do": """
         start(); store(); support(people='cy'); support(people='ben'); support(people='dee')
         dispute(people='cy'); dispute(people='dee')

@@ -85,14 +85,19 @@ def restore(world: AdmissionWorld) -> None:
 
     expected = world.expected
     replaced = expected.contents
+    # A restore keeps later corrections and admissions, in projects that may get their former names back.
+    admitted = [
+        (token, name, admission.way)
+        for token, admissions in replaced.admissions.items()
+        for admission in admissions
+        for name in expected.list_names(admission.project)
+    ]
     expected.contents = deepcopy(saved)
     for place, project in expected.contents.projects.items():
         recent = replaced.projects[place].in_force
         project.in_force = {fact_id: fact for fact_id, fact in project.in_force.items() if recent.get(fact_id) == fact}
-    for token, admissions in replaced.admissions.items():  # a move that erased its source cannot be taken back
-        expected.contents.admissions.setdefault(token, set()).update(
-            admission for admission in admissions if admission.way == "moved for good"
-        )
+    for token, name, way in admitted:
+        expected.admit({token}, name, way)
     for tally in expected.contents.tallies.values():
         tally.ballots = {agent: ballot._replace(is_certain=False) for agent, ballot in tally.ballots.items()}
     for person in saved.vouched - replaced.vouched:

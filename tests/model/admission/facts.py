@@ -186,8 +186,7 @@ def move(world: AdmissionWorld, fact: Fact, by: str, to: str, *, erases: bool) -
         by, f"POST /v1/facts/{fact['id']}/move", fact["project"], project=project, erase_source=erases
     )
     if moved and world.may_write(by, project):
-        way = "moved for good" if erases else "moved"
-        world.expected.admit(world.expected.select_admitted(fact, fact["project"]), project, way)
+        world.expected.admit(world.expected.select_admitted(fact, fact["project"]), project, "moved")
         world.allow_changes(by)
 
 
