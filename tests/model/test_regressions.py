@@ -11,6 +11,14 @@ from tests.model.sequences import Sequence, replay
 from cortex.client import retries
 
 SCRIPTS = {
+    "a retracted row stays away if its table gets a column and is then cut off": """
+        start(sources=('tracked', 'table'), is_client=True); remove_several(); edit_entry(pick=2); edit_entry(pick=5)
+        retract(); add_column(); truncate_table()
+    """,
+    "a private replacement survives the loss of the table with its pin": """
+        start(is_client=True); store_personal(); back_up(); relate(); pin(); replace(is_private=True)
+        restore_damaged_database(table='transactions')
+    """,
     "an episode loses the quote of a lesson that was brought back, shared and forgotten by a colleague": """
         start(sources=('memory',), is_client=True); end_session(has_lesson=True); retract_and_undo(); share_private()
         forget_on_hub()

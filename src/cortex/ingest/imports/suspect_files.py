@@ -70,8 +70,11 @@ def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fa
         return False
     texts = [fact.content for fact in ([own] if own else missing)]
     added = _find_added_cells(last)
+    row_text = last.content.removesuffix(added)
     own_texts = [text.removesuffix(added) for text in texts if added and text.endswith(added)]
-    return _begins_any(line, last.content, texts) or _begins_any(line, last.content.removesuffix(added), own_texts)
+    # A row that is held back gets no new fact when columns are added, so its fact may lack them.
+    own_texts += [text for text in texts if added and "\n" not in text and text != row_text]
+    return _begins_any(line, last.content, texts) or _begins_any(line, row_text, own_texts)
 
 
 def _begins_any(line: str, content: str, texts: list[str]) -> bool:
