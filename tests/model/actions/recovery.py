@@ -187,6 +187,11 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
         for statement in world.expected.statements:
             if statement.state.status == "retracted":
                 statement.proposal = ()
+    if database == world.private_db and name == "transactions":  # the only record of the pins since the backup
+        assert "damaged tables" in output, f"UNREPORTED: {output}"
+        for statement in world.expected.statements:
+            if statement.state.is_private and statement not in world.backup.states:
+                statement.change(is_pinned=False)
     if name == "revision" and "may only have quoted a forgotten text" in output:
         world.is_over = True  # the table had the only copy of an episode without its forgotten lesson
         return
