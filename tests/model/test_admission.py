@@ -10,6 +10,10 @@ QUICK_SEEDS = range(2)
 SOAK_ACTIONS = 10_000
 
 SCRIPTS = {
+    "a pin from before the policy ends with its author's trust": """
+        start(shop='open'); dispute(); withdraw_votes(person='dee'); toggle_pin(by='dee/cursor'); set_policy()
+        lower(person='dee')
+    """,
     "a restore keeps a replacement that is newer than its backup": """
         start(shop='open'); back_up(); store_rival(kind='decision', way='replaces', pick=1, by='ana'); restore()
     """,

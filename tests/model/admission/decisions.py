@@ -94,6 +94,7 @@ def _set_level(world: AdmissionWorld, by: str, person: str, level: str) -> bool:
     name = f"{person}@acme.example" if person == SIGNS_IN else person
     is_set = bool(world.attempt(by, f"POST /v1/agents/person:{name}/trust", level=level))
     assert not is_set or name_person(by) == MAINTAINER, f"VOUCHED: {by} has no admin key"
+    world.step.may_change_pins = is_set
     return is_set
 
 

@@ -56,6 +56,12 @@ def read_in_force(world: AdmissionWorld, project: Project) -> dict[str, Fact]:
     return _select_in_force(_read_briefing(world, MAINTAINER, project))
 
 
+def _has_only_another_pin(before: Fact, after: Fact | None) -> bool:
+    if after is None:
+        return before["type"] == "preference"  # it is in force only while it is pinned
+    return after | {"pinned": before["pinned"]} == before
+
+
 def _check_in_force(world: AdmissionWorld, person: str, project: Project, step: Step) -> None:
     """Compare a person's briefing with the previous one, which may have been another person's."""
     briefing = _read_briefing(world, person, project)
@@ -64,6 +70,8 @@ def _check_in_force(world: AdmissionWorld, person: str, project: Project, step: 
     for fact_id, before in project.in_force.items():
         after = in_force.get(fact_id)
         if after == before or step.may_change_all or fact_id in step.may_change:
+            continue
+        if step.may_change_pins and _has_only_another_pin(before, after):
             continue
         # A briefing has each text once, so a fact may be folded into another with the same text.
         if not may_access(person, before["project"]) or (after is None and before["content"] in texts):

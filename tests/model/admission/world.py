@@ -41,6 +41,8 @@ class Step:
     # True if a maintainer or a publisher has asked for a change whose effects the model does not predict.
     may_change_all: bool = False
     may_change: set[str] = field(default_factory=set)
+    # True if someone's trust has changed. Their pins from an open project count only while they are vouched for.
+    may_change_pins: bool = False
     must_reach: list[Fact] = field(default_factory=list)
     must_leave: list[Fact] = field(default_factory=list)
 
