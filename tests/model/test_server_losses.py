@@ -15,6 +15,9 @@ HONEST_SERVERS = ["thread", "workers", "release", pytest.param("cluster", marks=
 
 # Each script ends with two sessions in every clone, which then accepts the server's history and reads its review.
 SCRIPTS = {
+    "a lost revision is not offered if the server has returned to the erasure of its fact": """
+        start(uploads=2); back_up(); forget(at='bo'); take_snapshot(); lose_disk(); revise(at='bo'); return_to_snapshot()
+    """,
     "a return to a snapshot raises the alarm of the clones that saw later entries": """
         start(); take_snapshot(); store(); search(at='bo'); return_to_snapshot(); connect(at='cy')
     """,

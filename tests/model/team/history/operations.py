@@ -109,6 +109,12 @@ def _copy_keys(source: Path, target: Path) -> None:
             shutil.copytree(source / name, target / name, dirs_exist_ok=True)
 
 
+def _withdraw_revisions(world: HistoryWorld, erased: frozenset[str]) -> None:
+    """Expect an erasure to take the revisions that were made in a history without that erasure too."""
+    erased_ids = {world.fact_ids[marker] for marker in erased}
+    world.withdrawn |= {marker for marker, fact_id in world.fact_ids.items() if fact_id in erased_ids}
+
+
 def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     code, output = world.host.run("restore", backup.path)
     assert code == 0, f"REFUSED: `cortex restore` exited with {code}: {output}"
@@ -117,9 +123,7 @@ def _restore(world: HistoryWorld, backup: Saved, *, is_blind: bool) -> None:
     known = [backup.history] if is_blind else [backup.history, world.history]
     recalled = frozenset().union(*(history.recalled for history in known))
     erased = frozenset().union(*(history.erased for history in known))
-    # An erasure also takes the revisions that the backup has from a history without that erasure.
-    erased_ids = {world.fact_ids[marker] for marker in erased}
-    world.withdrawn |= {marker for marker, fact_id in world.fact_ids.items() if fact_id in erased_ids}
+    _withdraw_revisions(world, erased)
     refuted = frozenset().union(*(history.refuted for history in known))
     restores = frozenset({Restore(world.expected.take_number(), is_blind)}).union(
         *(history.restores for history in known)
@@ -182,6 +186,7 @@ def return_to_snapshot(world: HistoryWorld, snapshot: Saved, rewrite: str | None
             shutil.rmtree(folder)
             shutil.copytree(snapshot.path, folder)
         world.history = snapshot.history
+        _withdraw_revisions(world, snapshot.history.erased)
         world.end_forgery()
         while rewrite and query_file(world.host.db, count)[0][0] < size + (rewrite == "longer"):
             _store_in_project(world)
