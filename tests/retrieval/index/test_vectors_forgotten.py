@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from cortex.bench.cluster.local_node import wait_for
 from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.search.search import SearchFacts
 from cortex.retrieval.embed.stub import WordEmbedder
@@ -105,6 +106,8 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     memory.store("after", thread="talk", seq=12)
     say(memory, *(f"another turn {n}" for n in range(6)))
     assert embed(memory).pending == 0
+    read = memory.app.context.database.read
+    wait_for("the segments", lambda: memory.run(read(vector_store.find_next_range_to_pack)) is None, 60)
     search_semantic(memory, SECRET)
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
