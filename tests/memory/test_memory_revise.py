@@ -1,5 +1,6 @@
 """Revising and retracting: history is preserved, and concurrent changes are not lost."""
 
+import itertools
 from typing import Any
 
 import pytest
@@ -260,12 +261,14 @@ FACTS = st.fixed_dictionaries(
 
 def test_any_fact_comes_back_exactly_and_stays_provable(tmp_path_factory: pytest.TempPathFactory) -> None:
     folder = tmp_path_factory.mktemp("any")
+    # In one project, a fact would inherit from an earlier example with its key, or continue that example's thread.
+    projects = (f"project-{number}" for number in itertools.count())
     with Memory(folder / "memory.db", folder / "home", Clock()) as memory:
 
         @given(given=FACTS, revised=CONTENT)
         def comes_back(given: dict[str, Any], revised: str) -> None:
             memory.clock.advance(seconds=1)
-            stored = memory.call(StoreFact(**given))
+            stored = memory.call(StoreFact(**given, project=next(projects)))
             after = memory.call(ReviseFact(id=stored.id, content=revised))
 
             shown = memory.call(ShowFact(id=stored.id, history=True))
