@@ -15,6 +15,10 @@ SCRIPTS = {
         start(sources=('tracked', 'table'), is_client=True); remove_several(); edit_entry(pick=2); edit_entry(pick=5)
         retract(); add_column(); truncate_table()
     """,
+    "a retracted row stays away if its table gets a second column and is then cut off": """
+        start(sources=('tracked', 'table'), is_client=True); remove_several(); add_column(); edit_entry(pick=2)
+        edit_entry(pick=5); retract(); add_column(); truncate_table()
+    """,
     "a private replacement survives the loss of the table with its pin": """
         start(is_client=True); store_personal(); back_up(); relate(); pin(); replace(is_private=True)
         restore_damaged_database(table='transactions')

@@ -73,7 +73,9 @@ def is_cut_off(line: str, last: Entry | None, own: Fact | None, missing: list[Fa
     row_text = last.content.removesuffix(added)
     own_texts = [text.removesuffix(added) for text in texts if added and text.endswith(added)]
     # A row that is held back gets no new fact when columns are added, so its fact may lack them.
-    own_texts += [text for text in texts if added and "\n" not in text and text != row_text]
+    for first, *cells in (text.split("\n") for text in texts):
+        if added and first != row_text and set(cells) <= set(added.split("\n")[1:]):
+            own_texts.append(first)
     return _begins_any(line, last.content, texts) or _begins_any(line, row_text, own_texts)
 
 
