@@ -214,7 +214,7 @@ def import_erased_document_privately(world: World, method: str, *, was_private: 
 )
 def share_with_team(world: World, statement: Statement) -> None:
     saved = world.backup and world.backup.states.get(statement)
-    if saved and saved.ids and statement.id not in saved.ids:
+    if saved and saved.ids and not saved.is_private and statement.id not in saved.ids:
         raise NothingToDoError  # the file would name an id that a restore drops, and then become a fact of its own
     team = world.sources["team"]
     _, output = world.run_command("share", statement.id, "--json")
