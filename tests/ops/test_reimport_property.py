@@ -202,3 +202,15 @@ def test_a_merged_row_has_the_pin_and_history_of_both_rows(memory: Memory, tmp_p
     for fact_id in rows:
         with pytest.raises(NotFound):
             memory.call(ReadHistory(id=fact_id))
+
+
+@pytest.mark.parametrize("last_row", ["2,west,Port is 22.", "2,west,Port is 2222.", "2,east,Port is 22."])
+def test_a_table_without_a_final_line_break_may_gain_a_column(memory: Memory, tmp_path: Path, last_row: str) -> None:
+    path = tmp_path / "n.csv"
+    for text in ("id,text\n1,Runs at two.\n2,Port is 22.", f"id,aisle,text\n1,west,Runs at two.\n{last_row}"):
+        path.write_text(text)
+        report = take(memory, path, "csv", "shop", end_missing=True)
+    take(memory, path, "csv", "fresh", end_missing=False)
+
+    assert report.skipped == 0
+    assert list_current(memory, "shop") == list_current(memory, "fresh")
