@@ -9,12 +9,14 @@ from typing import Any
 import pytest
 from format_writers import WRITERS, Note, list_exported
 
+from cortex.base import limits
 from cortex.errors import NotFound
 from cortex.importers import readers
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts, ReadHistory
-from cortex.ops.facts.write import ForgetFact, RetractFact
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from memory_harness import Memory
 from sampling import examples
 
@@ -185,19 +187,31 @@ def test_two_rows_that_are_edited_to_the_same_text_both_end(memory: Memory, tmp_
     assert report.ended == 2
 
 
+@pytest.mark.parametrize("rows_between", [0, limits.IMPORT_BATCH_FACTS])
 @pytest.mark.parametrize("pinned", [0, 1])
-def test_a_merged_row_has_the_pin_and_history_of_both_rows(memory: Memory, tmp_path: Path, pinned: int) -> None:
+def test_a_merged_row_has_the_pin_labels_and_history_of_both_rows(
+    memory: Memory, tmp_path: Path, pinned: int, rows_between: int
+) -> None:
     path = tmp_path / "n.csv"
-    path.write_text(UNMERGED)
-    take(memory, path, "csv", "shop", end_missing=False)
-    rows = sorted(fact.id for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+
+    def take_rows(text: str) -> list[Fact]:
+        *first, last = text.splitlines(keepends=True)
+        path.write_text("".join([*first, *(f"Person {n},Town {n},unit {n}\n" for n in range(rows_between)), last]))
+        take(memory, path, "csv", "shop", end_missing=False)
+        return [fact for fact in memory.call(ListFacts(project="shop", limit=1000)).facts if "Ana" in fact.content]
+
+    before = sorted(take_rows(UNMERGED), key=lambda fact: fact.id)
+    rows = [fact.id for fact in before]
     memory.call(PinFact(id=rows[pinned]))
+    for fact, label in zip(before, ("lead", "remote"), strict=True):
+        memory.call(ReviseFact(id=fact.id, tags=[label], meta={**fact.meta, label: True}))
 
-    path.write_text(MERGED)
-    take(memory, path, "csv", "shop", end_missing=False)
+    take_rows(MERGED)
+    (merged,) = take_rows(MERGED.replace("Ben Ito", "Eva Berg,Bern,legal\nBen Ito"))  # a later import keeps them
 
-    (merged,) = (fact for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
     assert merged.pinned
+    assert sorted(merged.tags) == ["lead", "remote"]
+    assert merged.meta.keys() >= {"lead", "remote"}
     memory.call(ForgetFact(id=merged.id))
     for fact_id in rows:
         with pytest.raises(NotFound):

@@ -2,6 +2,7 @@
 
 import itertools
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -10,13 +11,15 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx
+from cortex.errors import CortexError
 from cortex.ingest import reconcile
-from cortex.ingest.imports import document_facts, import_changes, statements
+from cortex.ingest.imports import document_facts, import_changes, import_decisions, statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
+from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.facts import entry_marks, file_parts
+from cortex.memory.facts import entry_marks, file_parts, lookup
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
@@ -176,6 +179,25 @@ async def end_entries(
             await _end_by_hand(ctx, ending.fact, now)
     await commit_quietly(ctx, changes, run)
     return count
+
+
+async def pass_labels(task: ImportTask, endings: Sequence[Ending]) -> None:
+    """Repeat a person's changes to the tags and `meta` of merged entries on the facts that they were merged into."""
+    for ending in endings:
+        try:
+            if request := await task.ctx.database.read(partial(_build_label_revision, ending=ending)):
+                await revise.run(task.ctx, request)
+        except CortexError as error:
+            task.skip(f"the tags and meta of fact {ending.fact.id[-8:]}", error.message)
+
+
+def _build_label_revision(tx: Tx, ending: Ending) -> ReviseFact | None:
+    edits = document_facts.list_user_edits(tx, lookup.read_history(tx, ending.fact.id))
+    if not edits or ending.successor is None:
+        return None
+    later = lookup.get_current(tx, ending.successor)
+    tags, meta = import_decisions.repeat_labels(list(later.tags), later.meta or {}, edits)
+    return ReviseFact(id=later.id, tags=tags, meta=meta or None, if_revision=later.revision)
 
 
 async def _end_by_hand(ctx: Context, fact: Fact, now: str) -> None:

@@ -245,9 +245,12 @@ class DocumentUpdate:
         accepted: list[Part] = []
         verdicts: list[Verdict] = []
         for item, new in parts:
-            verdict = task.judge(judge, (item, new), self._earlier.get(_hash_entry(item)) if self._earlier else None)
+            earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
+            verdict = task.judge(judge, (item, new), earlier_id)
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
+                if earlier_id is not None and self._is_from_earlier_batch(tx, verdict.kept):
+                    self._merged[earlier_id] = verdict.kept
             if verdict.dismissed is not None:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
@@ -266,6 +269,10 @@ class DocumentUpdate:
             if verdict.earlier and id(verdict.new) not in own and (first := firsts.get(hash_fact(verdict.new))):
                 self._merged[verdict.earlier.id] = first.id
         return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
+
+    def _is_from_earlier_batch(self, tx: Tx, fact_id: str) -> bool:
+        fact = lookup.get_current(tx, fact_id)
+        return fact.recorded_at >= self._known.now and file_parts.list_files(fact.meta) == [self._task.name]
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
         """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
@@ -391,6 +398,8 @@ class DocumentUpdate:
         ctx = task.ctx
         endings, kept = await ctx.database.read(lambda tx: self._plan_endings(tx, unseen))
         task.ended += await document_endings.end_entries(ctx, task.name, endings, dry_run=task.request.dry_run)
+        if not task.request.dry_run:
+            await document_endings.pass_labels(task, [one for one in endings if one.fact.id in self._merged])
         outlived = [(fact.id, fact.project) for fact in kept if fact.id not in self._outlived]
         if outlived:
             count = format_count(len(outlived), "fact")
