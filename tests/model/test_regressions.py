@@ -23,6 +23,10 @@ SCRIPTS = {
         start(is_client=True); store_personal(); back_up(); relate(); pin(); replace(is_private=True)
         restore_damaged_database(table='transactions')
     """,
+    "a restore links a team file to the fact whose undone retraction was shared": """
+        start(sources=('team', 'handbook')); store_batch(); back_up(); review(undo=True, decision='retract')
+        share_with_team(); edit_entry(); restore(reads_first=True)
+    """,
     "an episode loses the quote of a lesson that was brought back, shared and forgotten by a colleague": """
         start(sources=('memory',), is_client=True); end_session(has_lesson=True); retract_and_undo(); share_private()
         forget_on_hub()
@@ -418,6 +422,18 @@ def test_restore_reports_the_lost_link_to_a_shared_fact() -> None:
         _, output = world.run_command("restore", world.backup.path, exit_codes=(1,))
 
         assert "which private facts were shared" in output
+
+
+def test_restore_reports_that_a_kept_fact_may_have_lost_its_pin() -> None:
+    with closing(Sequence()) as sequence:
+        sequence.replay("start(is_client=True); store_personal(); back_up(); relate(); pin(); replace(is_private=True)")
+        world = sequence.world
+        world.close_memory()
+        destroy_root_page(world.private_db, "transactions")
+
+        _, output = world.run_command("restore", world.backup.path, exit_codes=(1,))
+
+        assert "which of the kept facts were pinned" in output
 
 
 def test_restore_reports_the_lost_copy_of_an_episode() -> None:

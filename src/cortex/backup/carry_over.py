@@ -297,12 +297,14 @@ class CarryOver:
     def _keep_team_links(self, tx: Tx, current: Tx) -> None:
         """Link the facts that were shared through git since the backup. Their files exist whatever is restored."""
         for project in select_ids(current, "SELECT name FROM project"):
-            for fact_id, (file_id, revision) in team.read_links(current, project).items():
-                if not self._side.survives(fact_id) or team.is_team_fact(tx, fact_id):
+            for shared_id, (file_id, revision) in team.read_links(current, project).items():
+                fact_id = shared_id if self._side.survives(shared_id) else self._side.find_returning(shared_id)
+                if fact_id is None or team.is_team_fact(tx, fact_id):
                     continue
                 fact = lookup.get_current(tx, fact_id)
+                number = min(revision, fact.revision) if fact_id == shared_id else fact.revision
                 link = partial(team.write_link, fact_id=fact_id, project=fact.project, file_id=file_id)
-                self._record_change(tx, partial(link, revision=min(revision, fact.revision)))
+                self._record_change(tx, partial(link, revision=number))
 
     def _record_undone_shares(self, tx: Tx) -> None:
         later = self._later
@@ -337,7 +339,7 @@ class CarryOver:
             )
 
     def _warn_of_lost_decisions(self) -> None:
-        """Warn if a damaged table may have held a removal that no other table records."""
+        """Warn if a damaged table may have held a decision that no other table records."""
         side = self._side
         unknown = []
         if side.is_unreadable:
@@ -359,6 +361,12 @@ class CarryOver:
             self.warnings.append(
                 f"cannot tell which private facts were shared since the backup, because {self._settings.db} was"
                 " damaged; when you forget a private fact, search for a shared version and forget that too"
+            )
+        keeps_facts = self._halves or (self._corrections and self._corrections.kept)
+        if keeps_facts and "transactions" in side.lost:
+            self.warnings.append(
+                f"cannot tell which of the kept facts were pinned, because {self._settings.db} was damaged;"
+                " pin them again with `cortex pin ID`"
             )
         if doubtful := [one for one in self._later.doubtful.difference(self._erasures) if side.survives(one)]:
             self.warnings.append(

@@ -319,6 +319,15 @@ class Side:
                 labels[version.project_id, "document", name] = version.id
         return labels
 
+    def find_returning(self, fact_id: str) -> str | None:
+        """Return the backup's version that is current again in place of a newer fact that the restore drops."""
+        if self.current is None or self.is_on_hub(fact_id):
+            return None
+        for version_id in reversed(histories.list_versions(self.current, fact_id)):
+            if saved := read_version(self.backup, version_id):
+                return None if saved.retired_at or saved.has_ended() else saved.id
+        return None
+
     def find_later(self, fact_id: str) -> str | None:
         """Return the fact that continues this one. Earlier versions recorded no link, so a copy of its text counts."""
         if self.current is not None and (later := histories.list_later(self.current, fact_id)):

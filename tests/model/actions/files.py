@@ -3,7 +3,7 @@
 import json
 from collections.abc import Callable
 
-from tests.model.actions.registry import NothingToDoError, Targets, action, select_current, select_statements
+from tests.model.actions.registry import Targets, action, select_current, select_statements
 from tests.model.expected import Statement, write_sentence, write_text
 from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts, require_none
 from tests.model.sources import SOURCES, Source, Table, stamp_exactly
@@ -213,9 +213,6 @@ def import_erased_document_privately(world: World, method: str, *, was_private: 
     weight=6,
 )
 def share_with_team(world: World, statement: Statement) -> None:
-    saved = world.backup and world.backup.states.get(statement)
-    if saved and saved.ids and not saved.is_private and statement.id not in saved.ids:
-        raise NothingToDoError  # the file would name an id that a restore drops, and then become a fact of its own
     team = world.sources["team"]
     _, output = world.run_command("share", statement.id, "--json")
     path = world.work / json.JSONDecoder().raw_decode(output)[0]["files"][0]["path"]

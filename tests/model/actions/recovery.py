@@ -187,10 +187,9 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
         for statement in world.expected.statements:
             if statement.state.status == "retracted":
                 statement.proposal = ()
-    if database == world.private_db and name == "transactions":  # the only record of the pins since the backup
-        assert "damaged tables" in output, f"UNREPORTED: {output}"
+    if "which of the kept facts were pinned" in output:
         for statement in world.expected.statements:
-            if statement.state.is_private and statement not in world.backup.states:
+            if statement.state.is_private == (database == world.private_db) and statement not in world.backup.states:
                 statement.change(is_pinned=False)
     if name == "revision" and "may only have quoted a forgotten text" in output:
         world.is_over = True  # the table had the only copy of an episode without its forgotten lesson
