@@ -39,9 +39,9 @@ def list_status(shop: Repository) -> set[str]:
         return folders.get(fold_name(str(path))) or (spell(path.parent) / path.name if path.name else path)
 
     untracked = {line[2:] for line in lines if line[0] == "?" and fold_name(line[2:]) not in map(fold_name, tracked)}
-    return {line.split(" ", 8)[8] for line in lines if line[0] == "1"} | {
-        spell(Path(one)).as_posix() for one in untracked
-    }
+    # A file that was added and then deleted ("AD") is neither in the last commit nor on the disk.
+    changed = {line.split(" ", 8)[8] for line in lines if line[0] == "1" and line[2:4] != "AD"}
+    return changed | {spell(Path(one)).as_posix() for one in untracked}
 
 
 def test_the_disk_ignores_but_keeps_spelling(shop: Repository) -> None:

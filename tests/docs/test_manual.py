@@ -34,7 +34,7 @@ from pathlib import Path
 
 import click
 import pytest
-from forked_cortex import serve_commands
+from tests.docs.forked_cortex import serve_commands
 
 from cortex.cli.command_tree import build_root
 from local_model import FOLDER as MODEL_FOLDER
