@@ -218,6 +218,27 @@ def test_a_merged_row_has_the_pin_labels_and_history_of_both_rows(
             memory.call(ReadHistory(id=fact_id))
 
 
+@pytest.mark.parametrize("revised", [0, 1])
+def test_a_merged_row_has_the_type_and_end_of_either_row_and_no_more_tags_than_allowed(
+    memory: Memory, tmp_path: Path, revised: int
+) -> None:
+    path = tmp_path / "n.csv"
+    path.write_text(UNMERGED)
+    take(memory, path, "csv", "shop", end_missing=False)
+    rows = sorted(fact.id for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+    for number, fact_id in enumerate(rows):
+        memory.call(ReviseFact(id=fact_id, tags=[f"row{number}-{tag}" for tag in range(limits.TAGS_MAX)]))
+    row = memory.call(ReviseFact(id=rows[revised], type="decision", valid_until="2999-01-01T00:00:00Z"))
+
+    path.write_text(MERGED)
+    take(memory, path, "csv", "shop", end_missing=False)
+
+    (merged,) = (fact for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+    assert merged.type == "decision"
+    assert merged.valid_until == row.valid_until
+    assert len(merged.tags) == limits.TAGS_MAX
+
+
 @pytest.mark.parametrize("last_row", ["2,west,Port is 22.", "2,west,Port is 2222.", "2,east,Port is 22."])
 def test_a_table_without_a_final_line_break_may_gain_a_column(memory: Memory, tmp_path: Path, last_row: str) -> None:
     path = tmp_path / "n.csv"

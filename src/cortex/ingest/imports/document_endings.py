@@ -2,7 +2,6 @@
 
 import itertools
 from collections.abc import Iterable, Sequence
-from functools import partial
 from typing import Any, NamedTuple
 
 import msgspec
@@ -11,15 +10,13 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx
-from cortex.errors import CortexError
 from cortex.ingest import reconcile
-from cortex.ingest.imports import document_facts, import_changes, import_decisions, statements
+from cortex.ingest.imports import document_facts, import_changes, statements
 from cortex.ingest.imports.document_facts import DocumentIndex
 from cortex.ingest.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
-from cortex.ingest.imports.import_task import ImportTask
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.facts import entry_marks, file_parts, lookup
+from cortex.memory.facts import entry_marks, file_parts
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
@@ -181,25 +178,6 @@ async def end_entries(
     return count
 
 
-async def pass_labels(task: ImportTask, endings: Sequence[Ending]) -> None:
-    """Repeat a person's changes to the tags and `meta` of merged entries on the facts that they were merged into."""
-    for ending in endings:
-        try:
-            if request := await task.ctx.database.read(partial(_build_label_revision, ending=ending)):
-                await revise.run(task.ctx, request)
-        except CortexError as error:
-            task.skip(f"the tags and meta of fact {ending.fact.id[-8:]}", error.message)
-
-
-def _build_label_revision(tx: Tx, ending: Ending) -> ReviseFact | None:
-    edits = document_facts.list_user_edits(tx, lookup.read_history(tx, ending.fact.id))
-    if not edits or ending.successor is None:
-        return None
-    later = lookup.get_current(tx, ending.successor)
-    tags, meta = import_decisions.repeat_labels(list(later.tags), later.meta or {}, edits)
-    return ReviseFact(id=later.id, tags=tags, meta=meta or None, if_revision=later.revision)
-
-
 async def _end_by_hand(ctx: Context, fact: Fact, now: str) -> None:
     if fact.valid_from >= now:
         await retract.run(ctx, RetractFact(id=fact.id))
@@ -216,12 +194,12 @@ def build_ending(tx: Tx, ctx: Context, ending: Ending, now: str) -> ImportedChan
         values = slots.list_values(tx, SYSTEM_READER, fact.project, fact.key)
         ends += [value.since for value in values if value.since > fact.valid_from]
     ended = structs.replace(fact, valid_until=min(ends), key=None if ending.frees_key else fact.key)
-    return ImportedChange(_build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
+    return ImportedChange(build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
 
 
 def free_key(ctx: Context, fact: Fact) -> ImportedChange:
     """Build the revision that keeps a fact current although another entry has taken its key."""
-    return ImportedChange(_build_revision(ctx, structs.replace(fact, key=None)), fact.revision)
+    return ImportedChange(build_revision(ctx, structs.replace(fact, key=None)), fact.revision)
 
 
 def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
@@ -233,7 +211,7 @@ def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
         key = (files[0] + key.removeprefix(first))[: limits.KEY_CHARS_MAX]
     meta = meta | {file_parts.META_KEY: meta[file_parts.META_KEY] | {"files": files}}
     source = files[0] if first != files[0] and (fact.source or "").startswith(first) else fact.source
-    return ImportedChange(_build_revision(ctx, structs.replace(fact, key=key, source=source, meta=meta)), fact.revision)
+    return ImportedChange(build_revision(ctx, structs.replace(fact, key=key, source=source, meta=meta)), fact.revision)
 
 
 async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: ImportRun | None = None) -> None:
@@ -245,5 +223,5 @@ async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: I
         await ctx.journal.commit(FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch))
 
 
-def _build_revision(ctx: Context, fact: Fact) -> RevisionContent:
+def build_revision(ctx: Context, fact: Fact) -> RevisionContent:
     return RevisionContent(id=fact.id, project=fact.project, **fields.as_stored(fact), salt=ctx.new_salt(), dated=True)

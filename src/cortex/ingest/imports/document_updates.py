@@ -105,8 +105,6 @@ class DocumentUpdate:
         self._earlier: dict[int, str] = {}
         # The facts that ended when their next versions were stored.
         self._continued: set[str] = set()
-        # The facts whose entries were edited to equal another new entry, each with the id of that entry's fact.
-        self._merged: dict[str, str] = {}
         # The facts whose entries were deleted from the file.
         self._deleted: set[str] = set()
         # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
@@ -244,13 +242,15 @@ class DocumentUpdate:
         judge = EntryJudge(tx, task.ctx, task.decisions, now)
         accepted: list[Part] = []
         verdicts: list[Verdict] = []
+        # The facts whose entries were edited to equal another new entry, each with that entry's fact.
+        merged: dict[str, RevisionContent] = {}
         for item, new in parts:
             earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
             verdict = task.judge(judge, (item, new), earlier_id)
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
-                if earlier_id is not None and self._is_from_earlier_batch(tx, verdict.kept):
-                    self._merged[earlier_id] = verdict.kept
+                if earlier_id and (first := self._read_just_stored(tx, verdict.kept)):
+                    merged[earlier_id] = first
             if verdict.dismissed is not None:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
@@ -262,17 +262,25 @@ class DocumentUpdate:
             if verdict.earlier or verdict.revisions or verdict.shared_id:
                 verdicts.append(verdict)
         stored = self._find_copies(tx, accepted, now)
-        # Only the first of equal entries becomes a fact. The earlier versions of the others are ended by `finish`.
-        firsts = {hash_fact(new): new for new in reversed(stored)}
+        firsts = {hash_fact(new): new for new in reversed(stored)}  # Only the first of equal entries becomes a fact.
         own = set(map(id, firsts.values()))
         for verdict in verdicts:
             if verdict.earlier and id(verdict.new) not in own and (first := firsts.get(hash_fact(verdict.new))):
-                self._merged[verdict.earlier.id] = first.id
-        return stored, tuple(self._build_version(tx, one, now) for one in verdicts if id(one.new) in own)
+                merged[verdict.earlier.id] = first
+        versions = [self._build_version(tx, one, now) for one in verdicts if id(one.new) in own]
+        latest = {version.id: version.revisions[-1] for version in versions if version.revisions}
+        for earlier_id, first in merged.items():
+            if merge := judge.merge(latest.get(first.id, first), earlier_id):
+                latest[first.id] = (merge.new, *merge.revisions)[-1]
+                versions.append(structs.replace(self._build_version(tx, merge, now), is_merge=True))
+        return stored, tuple(versions)
 
-    def _is_from_earlier_batch(self, tx: Tx, fact_id: str) -> bool:
+    def _read_just_stored(self, tx: Tx, fact_id: str) -> RevisionContent | None:
+        """Return a fact if an earlier batch of this import stored it."""
         fact = lookup.get_current(tx, fact_id)
-        return fact.recorded_at >= self._known.now and file_parts.list_files(fact.meta) == [self._task.name]
+        if fact_id in self._known.by_id or file_parts.list_files(fact.meta) != [self._task.name]:
+            return None
+        return document_endings.build_revision(self._task.ctx, fact)
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
         """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
@@ -398,8 +406,6 @@ class DocumentUpdate:
         ctx = task.ctx
         endings, kept = await ctx.database.read(lambda tx: self._plan_endings(tx, unseen))
         task.ended += await document_endings.end_entries(ctx, task.name, endings, dry_run=task.request.dry_run)
-        if not task.request.dry_run:
-            await document_endings.pass_labels(task, [one for one in endings if one.fact.id in self._merged])
         outlived = [(fact.id, fact.project) for fact in kept if fact.id not in self._outlived]
         if outlived:
             count = format_count(len(outlived), "fact")
@@ -666,7 +672,7 @@ class DocumentUpdate:
         self._deleted = ending | self._outlived
         blocked = {fact.key for fact in gone if fact.id not in ending}
         endings = [
-            Ending(fact, self._hides_entry(fact), self._merged.get(fact.id))
+            Ending(fact, self._hides_entry(fact))
             for fact in (*gone, *past)
             if fact.id in ending or (fact.key not in blocked and self._hides_entry(fact))
         ]

@@ -74,6 +74,8 @@ class NewVersion(Struct, frozen=True, kw_only=True):
     revisions: tuple[RevisionContent, ...]
     earlier_id: str | None
     ending: ImportedChange | None
+    # True if the fact stands for another entry too, which may have given it a pin.
+    is_merge: bool = False
 
 
 class VersionsImported(Command[ImportRun], frozen=True, kw_only=True, tag="versions_imported"):
@@ -107,7 +109,7 @@ def _complete_version(tx: Tx, log: LogAppender, version: NewVersion) -> None:
     if version.earlier_id is None:
         return
     versions.continue_statement(tx, log, version.earlier_id, version.id, version.project)
-    if not pins.is_pinned(tx, log, version.earlier_id):  # its key may have brought the pin of another fact
+    if not (version.is_merge or pins.is_pinned(tx, log, version.earlier_id)):  # its key may have brought another's pin
         pins.set_pinned(tx, log, version.id, version.project, pinned=False)
 
 

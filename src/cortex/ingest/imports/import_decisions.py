@@ -208,6 +208,17 @@ class EntryJudge:
         history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
         return Verdict(new, earlier=history[-1] if history else None)
 
+    def merge(self, later: RevisionContent, earlier_id: str) -> Verdict | None:
+        """Let a fact continue one more statement. Return None if a person has dismissed or rewritten that."""
+        earlier = statements.read_statement(self._tx, earlier_id, self._now)
+        if earlier is None or earlier.decision in ("dismissed", "corrected"):
+            return None
+        repeated = _repeat_details(later, earlier)
+        # A change counts as a person's only next to the revision before it, which an earlier batch may have written.
+        revisions = () if repeated == later else (later, repeated)
+        salted = tuple(structs.replace(revision, salt=self._ctx.new_salt()) for revision in revisions)
+        return Verdict(later, revisions=salted, earlier=earlier.fact)
+
     def is_stored(self, new: RevisionContent) -> bool:
         return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)
 
