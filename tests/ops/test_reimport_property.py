@@ -187,56 +187,75 @@ def test_two_rows_that_are_edited_to_the_same_text_both_end(memory: Memory, tmp_
     assert report.ended == 2
 
 
+def take_rows(memory: Memory, path: Path, text: str, rows_between: int) -> list[Fact]:
+    """Import a table with more rows before its last one, and return Ana's facts, Rome's first."""
+    *first, last = text.splitlines(keepends=True)
+    path.write_text("".join([*first, *(f"Person {n},Town {n},unit {n}\n" for n in range(rows_between)), last]))
+    take(memory, path, "csv", "shop", end_missing=False)
+    facts = memory.call(ListFacts(project="shop", limit=1000)).facts
+    return sorted((fact for fact in facts if "Ana" in fact.content), key=lambda fact: "Rome" not in fact.content)
+
+
 @pytest.mark.parametrize("rows_between", [0, limits.IMPORT_BATCH_FACTS])
 @pytest.mark.parametrize("pinned", [0, 1])
 def test_a_merged_row_has_the_pin_labels_and_history_of_both_rows(
     memory: Memory, tmp_path: Path, pinned: int, rows_between: int
 ) -> None:
     path = tmp_path / "n.csv"
-
-    def take_rows(text: str) -> list[Fact]:
-        *first, last = text.splitlines(keepends=True)
-        path.write_text("".join([*first, *(f"Person {n},Town {n},unit {n}\n" for n in range(rows_between)), last]))
-        take(memory, path, "csv", "shop", end_missing=False)
-        return [fact for fact in memory.call(ListFacts(project="shop", limit=1000)).facts if "Ana" in fact.content]
-
-    before = sorted(take_rows(UNMERGED), key=lambda fact: fact.id)
-    rows = [fact.id for fact in before]
-    memory.call(PinFact(id=rows[pinned]))
-    for fact, label in zip(before, ("lead", "remote"), strict=True):
+    rows = take_rows(memory, path, UNMERGED, rows_between)
+    memory.call(PinFact(id=rows[pinned].id))
+    for fact, label in zip(rows, ("lead", "remote"), strict=True):
         memory.call(ReviseFact(id=fact.id, tags=[label], meta={**fact.meta, label: True}))
 
-    take_rows(MERGED)
-    (merged,) = take_rows(MERGED.replace("Ben Ito", "Eva Berg,Bern,legal\nBen Ito"))  # a later import keeps them
+    take_rows(memory, path, MERGED, rows_between)
+    (merged,) = take_rows(memory, path, MERGED.replace("Ben Ito", "Eva Berg,Bern,legal\nBen Ito"), rows_between)
 
     assert merged.pinned
     assert sorted(merged.tags) == ["lead", "remote"]
     assert merged.meta.keys() >= {"lead", "remote"}
     memory.call(ForgetFact(id=merged.id))
-    for fact_id in rows:
+    for fact in rows:
         with pytest.raises(NotFound):
-            memory.call(ReadHistory(id=fact_id))
+            memory.call(ReadHistory(id=fact.id))
 
 
-@pytest.mark.parametrize("revised", [0, 1])
-def test_a_merged_row_has_the_type_and_end_of_either_row_and_no_more_tags_than_allowed(
-    memory: Memory, tmp_path: Path, revised: int
+@pytest.mark.parametrize("rows_between", [0, limits.IMPORT_BATCH_FACTS])
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_merged_row_has_the_details_of_both_rows_and_no_more_tags_than_allowed(
+    memory: Memory, tmp_path: Path, order: int, rows_between: int
 ) -> None:
     path = tmp_path / "n.csv"
-    path.write_text(UNMERGED)
-    take(memory, path, "csv", "shop", end_missing=False)
-    rows = sorted(fact.id for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
-    for number, fact_id in enumerate(rows):
-        memory.call(ReviseFact(id=fact_id, tags=[f"row{number}-{tag}" for tag in range(limits.TAGS_MAX)]))
-    row = memory.call(ReviseFact(id=rows[revised], type="decision", valid_until="2999-01-01T00:00:00Z"))
+    rows = take_rows(memory, path, UNMERGED, rows_between)[::order]
+    for number, fact in enumerate(rows):
+        memory.call(ReviseFact(id=fact.id, tags=[f"row{number}-{tag}" for tag in range(limits.TAGS_MAX)]))
+    memory.call(ReviseFact(id=rows[0].id, key="ana"))
+    dated = memory.call(ReviseFact(id=rows[1].id, type="decision", valid_from="2020-01-01", valid_until="2999-01-01"))
 
-    path.write_text(MERGED)
-    take(memory, path, "csv", "shop", end_missing=False)
+    (merged,) = take_rows(memory, path, MERGED, rows_between)
 
-    (merged,) = (fact for fact in memory.call(ListFacts(project="shop")).facts if "Ana" in fact.content)
+    assert merged.key == "ana"
     assert merged.type == "decision"
-    assert merged.valid_until == row.valid_until
+    assert (merged.valid_from, merged.valid_until) == (dated.valid_from, dated.valid_until)
     assert len(merged.tags) == limits.TAGS_MAX
+    assert take_rows(memory, path, MERGED, rows_between) == [merged]
+
+
+@pytest.mark.parametrize("retracted", [0, 1])
+@pytest.mark.parametrize("rows_between", [0, limits.IMPORT_BATCH_FACTS])
+def test_a_merged_row_leaves_out_a_retracted_sentence(
+    memory: Memory, tmp_path: Path, retracted: int, rows_between: int
+) -> None:
+    path = tmp_path / "n.csv"
+    text = "content,city,team\nThe office is in Oslo.\n"
+    sentences = ["Ana leads the billing team in Rome.", "Ana approves every refund above fifty euros."]
+    rows = take_rows(memory, path, text + "\n".join([*sentences, ""]), rows_between)
+    memory.call(RetractFact(id=rows[retracted].id))
+    memory.call(PinFact(id=rows[1 - retracted].id))
+
+    (merged,) = take_rows(memory, path, text + f"{' '.join(sentences)}\n" * 2, rows_between)
+
+    assert merged.pinned
+    assert merged.content == rows[1 - retracted].content
 
 
 @pytest.mark.parametrize("last_row", ["2,west,Port is 22.", "2,west,Port is 2222.", "2,east,Port is 22."])

@@ -194,12 +194,12 @@ def build_ending(tx: Tx, ctx: Context, ending: Ending, now: str) -> ImportedChan
         values = slots.list_values(tx, SYSTEM_READER, fact.project, fact.key)
         ends += [value.since for value in values if value.since > fact.valid_from]
     ended = structs.replace(fact, valid_until=min(ends), key=None if ending.frees_key else fact.key)
-    return ImportedChange(build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
+    return ImportedChange(_build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
 
 
 def free_key(ctx: Context, fact: Fact) -> ImportedChange:
     """Build the revision that keeps a fact current although another entry has taken its key."""
-    return ImportedChange(build_revision(ctx, structs.replace(fact, key=None)), fact.revision)
+    return ImportedChange(_build_revision(ctx, structs.replace(fact, key=None)), fact.revision)
 
 
 def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
@@ -211,7 +211,7 @@ def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
         key = (files[0] + key.removeprefix(first))[: limits.KEY_CHARS_MAX]
     meta = meta | {file_parts.META_KEY: meta[file_parts.META_KEY] | {"files": files}}
     source = files[0] if first != files[0] and (fact.source or "").startswith(first) else fact.source
-    return ImportedChange(build_revision(ctx, structs.replace(fact, key=key, source=source, meta=meta)), fact.revision)
+    return ImportedChange(_build_revision(ctx, structs.replace(fact, key=key, source=source, meta=meta)), fact.revision)
 
 
 async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: ImportRun | None = None) -> None:
@@ -223,5 +223,5 @@ async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: I
         await ctx.journal.commit(FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch))
 
 
-def build_revision(ctx: Context, fact: Fact) -> RevisionContent:
+def _build_revision(ctx: Context, fact: Fact) -> RevisionContent:
     return RevisionContent(id=fact.id, project=fact.project, **fields.as_stored(fact), salt=ctx.new_salt(), dated=True)

@@ -24,7 +24,7 @@ from cortex.ingest.imports import (
 )
 from cortex.ingest.imports.document_endings import Ending
 from cortex.ingest.imports.document_matching import NewEntries, RepeatedEntries, get_origin, is_section
-from cortex.ingest.imports.entry_pairing import EntryPairing, NewEntry, OldEntry, Pairs
+from cortex.ingest.imports.entry_pairing import EntryPairing, NewEntry, OldEntry, Pairs, group_pairs
 from cortex.ingest.imports.import_changes import ImportedChange, NewVersion, commit_changes
 from cortex.ingest.imports.import_decisions import EntryJudge, Verdict
 from cortex.ingest.imports.import_task import ImportTask, Part
@@ -103,6 +103,9 @@ class DocumentUpdate:
         self._unpaired: list[Item] = []
         self._unpaired_bytes = 0
         self._earlier: dict[int, str] = {}
+        # By the hash of an entry, the facts of further entries that were edited to equal it, and those merged so far.
+        self._merged: dict[int, list[str]] = {}
+        self._absorbed: set[str] = set()
         # The facts that ended when their next versions were stored.
         self._continued: set[str] = set()
         # The facts whose entries were deleted from the file.
@@ -159,7 +162,8 @@ class DocumentUpdate:
         own = dict.fromkeys((*self._known.ids, *task.index.list_arrived(tx, task.name)))
         unseen = (one for one in own if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
-        pairs = pairing.pair([self._describe_new(tx, item) for item in self._unpaired], old)
+        entries = [self._describe_new(tx, item) for item in self._unpaired]
+        pairs = pairing.pair(entries, old)
         if task.open_line:
             self._check_end(tx, old, pairs)
         unrelated = 0 if task.request.replace else suspect_files.count_unrelated(pairs, len(self._seen))
@@ -170,8 +174,11 @@ class DocumentUpdate:
             )
         if unrelated:
             task.notice("a record replaces a different one with the same id; --name keeps two files apart")
-        self._earlier |= {_hash_entry(new.item): one.statement.fact.id for new, one in pairs.items()}
-        task.decisions.claimed.update(self._earlier.values())
+        for new, (first, *others) in group_pairs(task, entries, pairs).items():
+            self._earlier[_hash_entry(new.item)] = first
+            if others:
+                self._merged[_hash_entry(new.item)] = others
+        task.decisions.claimed.update(self._earlier.values(), *self._merged.values())
 
     def _may_continue(self, old: OldEntry) -> bool:
         is_exported = "recorded_at" in get_origin(old.statement.entry) and not statements.find_document(old.part)
@@ -242,45 +249,33 @@ class DocumentUpdate:
         judge = EntryJudge(tx, task.ctx, task.decisions, now)
         accepted: list[Part] = []
         verdicts: list[Verdict] = []
-        # The facts whose entries were edited to equal another new entry, each with that entry's fact.
-        merged: dict[str, RevisionContent] = {}
         for item, new in parts:
             earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
-            verdict = task.judge(judge, (item, new), earlier_id)
+            verdict = task.judge(judge, (item, new), None if earlier_id in self._absorbed else earlier_id)
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
-                if earlier_id and (first := self._read_just_stored(tx, verdict.kept)):
-                    merged[earlier_id] = first
             if verdict.dismissed is not None:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
+                if self._merged and verdict.kept is None:
+                    verdict = judge.merge(verdict, self._merged.get(_hash_entry(item), ()))
+                    self._absorbed.update(fact.id for fact in verdict.merged)
                 verdict = section_origins.date_version(tx, verdict, task.origins.get(item.key))
                 verdict = section_origins.add_commit(verdict, task.request.published)
                 accepted.append((item, verdict.new))
             elif verdict.shared_id is not None:
                 self._published.append((verdict.shared_id, new))
-            if verdict.earlier or verdict.revisions or verdict.shared_id:
+            if verdict.earlier or verdict.merged or verdict.revisions or verdict.shared_id:
                 verdicts.append(verdict)
         stored = self._find_copies(tx, accepted, now)
-        firsts = {hash_fact(new): new for new in reversed(stored)}  # Only the first of equal entries becomes a fact.
-        own = set(map(id, firsts.values()))
-        for verdict in verdicts:
-            if verdict.earlier and id(verdict.new) not in own and (first := firsts.get(hash_fact(verdict.new))):
-                merged[verdict.earlier.id] = first
-        versions = [self._build_version(tx, one, now) for one in verdicts if id(one.new) in own]
-        latest = {version.id: version.revisions[-1] for version in versions if version.revisions}
-        for earlier_id, first in merged.items():
-            if merge := judge.merge(latest.get(first.id, first), earlier_id):
-                latest[first.id] = (merge.new, *merge.revisions)[-1]
-                versions.append(structs.replace(self._build_version(tx, merge, now), is_merge=True))
+        own = set(map(id, stored))
+        versions = []
+        for verdict in (one for one in verdicts if id(one.new) in own):
+            versions.append(self._build_version(tx, verdict, now))
+            for fact in verdict.merged:
+                version = self._build_version(tx, verdict._replace(earlier=fact, shared_id=None), now)
+                versions.append(structs.replace(version, revisions=(), is_merge=True))
         return stored, tuple(versions)
-
-    def _read_just_stored(self, tx: Tx, fact_id: str) -> RevisionContent | None:
-        """Return a fact if an earlier batch of this import stored it."""
-        fact = lookup.get_current(tx, fact_id)
-        if fact_id in self._known.by_id or file_parts.list_files(fact.meta) != [self._task.name]:
-            return None
-        return document_endings.build_revision(self._task.ctx, fact)
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
         """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
@@ -699,7 +694,8 @@ class DocumentUpdate:
                 digest = file_parts.hide_digest(task.ctx.node_key, task.file_digest)
                 reread = task.index.list_stored_from(tx, task.name, digest) if self._new.compared else set()
                 ending |= {fact.id for fact in gone if fact.id in reread}
-            ending.update(self._new.match_identities(gone, task.name, self._kept_threads), self._earlier.values())
+            ending.update(self._new.match_identities(gone, task.name, self._kept_threads))
+            ending.update(self._earlier.values(), *self._merged.values())
         remaining = [fact for fact in gone if fact.id not in ending and fact.id not in self._outlived]
         if task.request.end_missing and not self._is_damaged:
             return ending | {fact.id for fact in remaining}
@@ -742,12 +738,6 @@ class DocumentUpdate:
 def _has_own_key(fact: Fact) -> bool:
     """Check whether a fact's key is made of its file's name and its headings or record id."""
     return is_section(fact) or file_parts.is_record_key(fact.key, fact.meta)
-
-
-def hash_fact(fact: RevisionContent) -> int:
-    """Hash the fields that make one entry a duplicate of another."""
-    times = (fact.dated and fact.valid_from, fact.valid_until)
-    return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
 
 
 def _hash_entry(item: Item) -> int:

@@ -255,6 +255,27 @@ class _Matcher:
         del self._old[old]
 
 
+def group_pairs(task: ImportTask, entries: list[NewEntry], pairs: Pairs) -> dict[NewEntry, list[str]]:
+    """Map entries to the ids of the facts that they continue. Of equal entries, only the first becomes a fact.
+
+    Each list starts with the fact whose decision applies. A dismissal may hold back the whole first entry, so the next
+    one has the other facts too. Of several corrected facts, only one is continued.
+    """
+    groups: dict[Hashable, list[NewEntry]] = defaultdict(list)
+    for new in entries if pairs else ():
+        item = new.item
+        place = (task.choose_project(item), item.key, item.thread, item.seq)
+        groups[place, new.part.content, item.type, item.valid_from, item.valid_until].append(new)
+    continued: dict[NewEntry, list[str]] = {}
+    for equal in groups.values():
+        olds = [pairs[new].statement for new in equal if new in pairs]
+        plain = [old.fact.id for old in olds if old.decision in ("none", "restated")]
+        corrected = [old.fact.id for old in olds if old.decision == "corrected"]
+        lists = [[old.fact.id, *plain] for old in olds if old.decision == "dismissed"]
+        continued.update(zip(equal, filter(None, [*lists, corrected[:1] + plain]), strict=False))
+    return continued
+
+
 def _has_lost_heading(new: NewEntry, old: OldEntry) -> bool:
     """Check whether a section became the file's opening. Earlier versions read some front matter as a heading."""
     return new.anchor == "#" and new.body.endswith((f" {old.body}", f"\n{old.body}"))

@@ -1,5 +1,6 @@
 """Puts each entry of an imported file to `reconcile.decide`, and builds the revisions that follow from the outcome."""
 
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 import msgspec
@@ -50,7 +51,7 @@ class Verdict(NamedTuple):
 
     `revisions` follow `new` at once, and repeat a person's changes. It continues the fact `earlier`, or the private
     fact `shared_id` that was shared. `kept` is a fact that already stands for the entry, and `dismissed`
-    one whose dismissal holds it back.
+    one whose dismissal holds it back. It also continues the `merged` facts, whose entries were edited to equal it.
     """
 
     new: RevisionContent
@@ -61,6 +62,7 @@ class Verdict(NamedTuple):
     shared_id: str | None = None
     kept: str | None = None
     dismissed: Fact | None = None
+    merged: tuple[Fact, ...] = ()
 
 
 class UserDecisions:
@@ -208,16 +210,15 @@ class EntryJudge:
         history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
         return Verdict(new, earlier=history[-1] if history else None)
 
-    def merge(self, later: RevisionContent, earlier_id: str) -> Verdict | None:
-        """Let a fact continue one more statement. Return None if a person has dismissed or rewritten that."""
-        earlier = statements.read_statement(self._tx, earlier_id, self._now)
-        if earlier is None or earlier.decision in ("dismissed", "corrected"):
-            return None
-        repeated = _repeat_details(later, earlier)
-        # A change counts as a person's only next to the revision before it, which an earlier batch may have written.
-        revisions = () if repeated == later else (later, repeated)
-        salted = tuple(structs.replace(revision, salt=self._ctx.new_salt()) for revision in revisions)
-        return Verdict(later, revisions=salted, earlier=earlier.fact)
+    def merge(self, verdict: Verdict, fact_ids: Iterable[str]) -> Verdict:
+        """Let an entry continue further facts, and repeat a person's changes to them too."""
+        for earlier in filter(None, (statements.read_statement(self._tx, one, self._now) for one in fact_ids)):
+            last = (verdict.new, *verdict.revisions)[-1]
+            if (repeated := _repeat_details(last, earlier)) != last:
+                repeated = structs.replace(repeated, salt=self._ctx.new_salt())
+                verdict = verdict._replace(revisions=(*verdict.revisions[:-1], repeated))
+            verdict = verdict._replace(merged=(*verdict.merged, earlier.fact))
+        return verdict
 
     def is_stored(self, new: RevisionContent) -> bool:
         return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)

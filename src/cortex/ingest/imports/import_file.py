@@ -31,7 +31,7 @@ from cortex.ingest.imports import (
     section_scopes,
     suspect_files,
 )
-from cortex.ingest.imports.document_updates import DocumentUpdate, hash_fact
+from cortex.ingest.imports.document_updates import DocumentUpdate
 from cortex.ingest.imports.import_changes import NewVersion, VersionsImported
 from cortex.ingest.imports.import_cortex4_votes import VotesImport
 from cortex.ingest.imports.import_request import FileImported
@@ -321,7 +321,7 @@ class _BatchWriter:
             self._task.notice("facts that are retracted in the export are imported as retracted, and are not counted")
         if self._task.request.dry_run:
             before = len(self._rehearsed)
-            await read(lambda tx: self._rehearsed.update(map(hash_fact, self._filter_new(tx, counted, now))))
+            await read(lambda tx: self._rehearsed.update(map(_hash_fact, self._filter_new(tx, counted, now))))
             stored = len(self._rehearsed) - before
         # A file with nothing new writes nothing, not even a ledger entry.
         elif self.must_record or await read(lambda tx: any(self._filter_new(tx, new, now))):
@@ -334,6 +334,11 @@ class _BatchWriter:
 
     def _filter_new(self, tx: Tx, new: Sequence[RevisionContent], now: str) -> Iterator[RevisionContent]:
         return (fact for fact in new if not restored_facts.is_known(tx, fact, now, self._task.ctx.caller.actor))
+
+
+def _hash_fact(fact: RevisionContent) -> int:
+    times = (fact.dated and fact.valid_from, fact.valid_until)
+    return hash((fact.project, fact.type, fact.key, fact.thread, fact.seq, fact.content, times))
 
 
 async def _read_trust(task: ImportTask) -> CortexError | None:
