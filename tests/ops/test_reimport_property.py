@@ -12,11 +12,12 @@ from format_writers import WRITERS, Note, list_exported
 from cortex.base import limits
 from cortex.errors import NotFound
 from cortex.importers import readers
+from cortex.ingest.imports import import_file
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts, ReadHistory
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact, store
 from memory_harness import Memory
 from sampling import examples
 
@@ -256,6 +257,51 @@ def test_a_merged_row_leaves_out_a_retracted_sentence(
 
     assert merged.pinned
     assert merged.content == rows[1 - retracted].content
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_merged_row_has_the_newer_of_two_changes(memory: Memory, tmp_path: Path, order: int) -> None:
+    path = tmp_path / "n.csv"
+    for fact, status in zip(take_rows(memory, path, UNMERGED, 0)[::order], ("older", "newer"), strict=True):
+        memory.clock.advance(days=1)
+        memory.call(ReviseFact(id=fact.id, meta={**fact.meta, "status": status}))
+
+    (merged,) = take_rows(memory, path, MERGED, 0)
+
+    assert merged.meta["status"] == "newer"
+
+
+@pytest.mark.parametrize(("extra", "exit_code"), [(0, 0), (1, 1)])
+def test_a_merge_fails_if_tags_do_not_fit(memory: Memory, tmp_path: Path, extra: int, exit_code: int) -> None:
+    path = tmp_path / "n.csv"
+    first, second = take_rows(memory, path, UNMERGED, 0)
+    tags = [f"tag{number}" for number in range(limits.TAGS_MAX + extra)]
+    memory.call(ReviseFact(id=first.id, tags=tags[:40]))
+    memory.call(ReviseFact(id=second.id, tags=tags[30:]))
+
+    path.write_text(MERGED)
+    report = take(memory, path, "csv", "shop", end_missing=False)
+
+    assert report.exit_code == exit_code
+
+
+def test_old_rows_end_if_another_process_stores_their_new_text_first(
+    memory: Memory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path = tmp_path / "n.csv"
+    take_rows(memory, path, UNMERGED, 0)
+    commit = import_file._BatchWriter.commit
+
+    async def commit_second(writer, run, new, now):
+        await store.run(memory.app.context, StoreFact(content=new[-1].content, project="shop"))
+        await commit(writer, run, new, now)
+
+    monkeypatch.setattr(import_file._BatchWriter, "commit", commit_second)
+    path.write_text(MERGED)
+    report = take(memory, path, "csv", "shop", end_missing=False)
+
+    assert len(memory.call(ListFacts(project="shop")).facts) == 2
+    assert report.ended == 2
 
 
 @pytest.mark.parametrize("last_row", ["2,west,Port is 22.", "2,west,Port is 2222.", "2,east,Port is 22."])

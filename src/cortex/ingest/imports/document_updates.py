@@ -38,6 +38,7 @@ from cortex.memory.facts import entry_marks, file_parts, lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects
+from cortex.memory.versions import histories
 from cortex.ops import fields
 
 # A fact lists at most this many files that contain it.
@@ -106,8 +107,8 @@ class DocumentUpdate:
         # By the hash of an entry, the facts of further entries that were edited to equal it, and those merged so far.
         self._merged: dict[int, list[str]] = {}
         self._absorbed: set[str] = set()
-        # The facts that ended when their next versions were stored.
-        self._continued: set[str] = set()
+        # The facts that ended when their next versions were stored, each with whether the report counts that.
+        self._continued: dict[str, bool] = {}
         # The facts whose entries were deleted from the file.
         self._deleted: set[str] = set()
         # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
@@ -258,8 +259,7 @@ class DocumentUpdate:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
                 if self._merged and verdict.kept is None:
-                    verdict = judge.merge(verdict, self._merged.get(_hash_entry(item), ()))
-                    self._absorbed.update(fact.id for fact in verdict.merged)
+                    verdict = self._add_merged(judge, item, verdict)
                 verdict = section_origins.date_version(tx, verdict, task.origins.get(item.key))
                 verdict = section_origins.add_commit(verdict, task.request.published)
                 accepted.append((item, verdict.new))
@@ -276,6 +276,15 @@ class DocumentUpdate:
                 version = self._build_version(tx, verdict._replace(earlier=fact, shared_id=None), now)
                 versions.append(structs.replace(version, revisions=(), is_merge=True))
         return stored, tuple(versions)
+
+    def _add_merged(self, judge: EntryJudge, item: Item, verdict: Verdict) -> Verdict:
+        if fact_ids := self._merged.get(_hash_entry(item)):
+            verdict = judge.merge(verdict, fact_ids)
+            self._absorbed.update(fact.id for fact in verdict.merged)
+        if verdict.dropped_tags:
+            reason = f"its merged rows have more than {limits.TAGS_MAX} tags; their old facts keep them"
+            self._task.skip(f"{format_count(len(verdict.dropped_tags), 'tag')} of {item.where}", reason)
+        return verdict
 
     def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
         """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
@@ -299,8 +308,8 @@ class DocumentUpdate:
             if statements.is_live(earlier, now):
                 planned = Ending(earlier, would_hide or self._hides_entry(earlier))
                 ending = document_endings.build_ending(tx, self._task.ctx, planned, now)
-                self._continued.add(earlier.id)
-                self._task.ended += not self._is_superseded(earlier)
+                self._continued[earlier.id] = not self._is_superseded(earlier)
+                self._task.ended += self._continued[earlier.id]
         earlier_id = earlier.id if earlier else verdict.shared_id
         return NewVersion(
             id=new.id, project=new.project, revisions=verdict.revisions, earlier_id=earlier_id, ending=ending
@@ -342,6 +351,8 @@ class DocumentUpdate:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.hash_shared_entries(tx, key, self._published))
             await self._mark_retracted_gone()
+            if self._continued:
+                await task.ctx.database.read(self._drop_unwritten_versions)
             if not task.request.restore_forgotten:
                 await task.decisions.save_learned(task.ctx)
         if not (self._known.by_id or self._rewritten or self._shared):
@@ -361,6 +372,11 @@ class DocumentUpdate:
             await self._end_missing(unseen)
         await section_origins.complete_facts(task, self._unchanged)
 
+    def _drop_unwritten_versions(self, tx: Tx) -> None:
+        """Treat a fact as missing from the file if another process stored its next version's text first."""
+        for fact_id in [one for one in self._continued if not histories.list_later(tx, one)]:
+            self._task.ended -= self._continued.pop(fact_id)
+
     async def _revise_changed(self, run: ImportRun) -> None:
         task = self._task
         rewrites, revisions = await task.ctx.database.read(self._plan_revisions)
@@ -374,7 +390,7 @@ class DocumentUpdate:
         """List the facts whose entries could not be imported. Return None if the file is too damaged to tell."""
         if self._is_damaged:
             return None
-        settled = self._seen | self._continued | self._deleted
+        settled = self._seen | self._continued.keys() | self._deleted
         failed_keys = self._failed_keys - {None}
         current = (known for known in self._known.by_id.values() if known.is_current)
         return [known.id for known in current if known.id not in settled or known.key in failed_keys]

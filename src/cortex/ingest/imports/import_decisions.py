@@ -1,6 +1,6 @@
 """Puts each entry of an imported file to `reconcile.decide`, and builds the revisions that follow from the outcome."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -63,6 +63,8 @@ class Verdict(NamedTuple):
     kept: str | None = None
     dismissed: Fact | None = None
     merged: tuple[Fact, ...] = ()
+    # The tags that the merged facts had beyond the limit.
+    dropped_tags: tuple[str, ...] = ()
 
 
 class UserDecisions:
@@ -210,15 +212,22 @@ class EntryJudge:
         history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
         return Verdict(new, earlier=history[-1] if history else None)
 
-    def merge(self, verdict: Verdict, fact_ids: Iterable[str]) -> Verdict:
-        """Let an entry continue further facts, and repeat a person's changes to them too."""
-        for earlier in filter(None, (statements.read_statement(self._tx, one, self._now) for one in fact_ids)):
-            last = (verdict.new, *verdict.revisions)[-1]
-            if (repeated := _repeat_details(last, earlier)) != last:
-                repeated = structs.replace(repeated, salt=self._ctx.new_salt())
-                verdict = verdict._replace(revisions=(*verdict.revisions[:-1], repeated))
-            verdict = verdict._replace(merged=(*verdict.merged, earlier.fact))
-        return verdict
+    def merge(self, verdict: Verdict, fact_ids: Sequence[str]) -> Verdict:
+        """Let an entry continue further facts. Repeat a person's changes to all of them, so that the latest wins."""
+        own_ids = [verdict.earlier.id] if verdict.earlier else []
+        found = (statements.read_statement(self._tx, fact_id, self._now) for fact_id in (*own_ids, *fact_ids))
+        kept = [statement for statement in found if statement and not statement.dismissal]
+        if not kept:
+            return verdict
+        edits = sorted((edit for statement in kept for edit in statement.edits), key=lambda edit: edit[1].recorded_at)
+        last = (verdict.new, *verdict.revisions)[-1]
+        repeated = structs.replace(_repeat_details(last, kept[0]._replace(edits=edits)), key=last.key)
+        if repeated != last:
+            repeated = structs.replace(repeated, salt=self._ctx.new_salt())
+            verdict = verdict._replace(revisions=(*verdict.revisions[:-1], repeated))
+        tags, _ = repeat_labels(msgspec.json.decode(verdict.new.tags), {}, edits)
+        merged = tuple(statement.fact for statement in kept if statement.fact.id not in own_ids)
+        return verdict._replace(merged=merged, dropped_tags=tuple(tags[: -limits.TAGS_MAX]))
 
     def is_stored(self, new: RevisionContent) -> bool:
         return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)
