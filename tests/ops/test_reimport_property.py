@@ -241,22 +241,98 @@ def test_a_merged_row_has_the_details_of_both_rows_and_no_more_tags_than_allowed
     assert take_rows(memory, path, MERGED, rows_between) == [merged]
 
 
-@pytest.mark.parametrize("retracted", [0, 1])
+SENTENCES_HEAD = "content,city,team\nThe office is in Oslo.\n"
+SENTENCES = ("Ana leads the billing team in Rome.", "Ana approves every refund above fifty euros.")
+DECISIONS = ("none", "retracted", "corrected", "restated")
+
+
+def decide_about(memory: Memory, fact: Fact, decision: str) -> str:
+    """Make a decision about a row's fact, and return what a merged row should have of its text."""
+    if decision == "retracted":
+        memory.call(RetractFact(id=fact.id))
+        return ""
+    if decision == "corrected":
+        return memory.call(ReviseFact(id=fact.id, content=fact.content.replace("Ana", "Ana never"))).content
+    if decision == "restated":
+        memory.call(StoreFact(content=fact.content, project="shop"))
+    return fact.content
+
+
+@pytest.mark.parametrize("first", DECISIONS)
+@pytest.mark.parametrize("second", DECISIONS)
 @pytest.mark.parametrize("rows_between", [0, limits.IMPORT_BATCH_FACTS])
-def test_a_merged_row_leaves_out_a_retracted_sentence(
-    memory: Memory, tmp_path: Path, retracted: int, rows_between: int
+def test_a_merged_row_follows_the_decisions_about_both_rows(
+    memory: Memory, tmp_path: Path, first: str, second: str, rows_between: int
 ) -> None:
     path = tmp_path / "n.csv"
-    text = "content,city,team\nThe office is in Oslo.\n"
-    sentences = ["Ana leads the billing team in Rome.", "Ana approves every refund above fifty euros."]
-    rows = take_rows(memory, path, text + "\n".join([*sentences, ""]), rows_between)
-    memory.call(RetractFact(id=rows[retracted].id))
-    memory.call(PinFact(id=rows[1 - retracted].id))
+    facts = take_rows(memory, path, SENTENCES_HEAD + "\n".join([*SENTENCES, ""]), rows_between)
+    rows = list(zip(facts, (first, second), strict=True))
+    text = " ".join(decide_about(memory, fact, decision) for fact, decision in rows).strip()
+    own = [fact.content for fact, decision in rows if decision == "restated"]
 
-    (merged,) = take_rows(memory, path, text + f"{' '.join(sentences)}\n" * 2, rows_between)
+    # The row is merged, imported unchanged, and then edited once more.
+    for ending in ("", "", " Ana works from home on Mondays."):
+        row = " ".join(SENTENCES) + ending
+        current = take_rows(memory, path, SENTENCES_HEAD + f"{row}\n" * 2, rows_between)
+        expected = filter(None, {(text + ending).strip(), *own})
+        assert sorted(fact.content.split() for fact in current) == sorted(map(str.split, expected))
+
+
+def test_a_retracted_sentence_stays_out_after_the_rest_is_stored_by_hand(memory: Memory, tmp_path: Path) -> None:
+    path = tmp_path / "n.csv"
+    row = SENTENCES_HEAD + " ".join(SENTENCES)
+    (first,) = take_rows(memory, path, f"{SENTENCES_HEAD}{SENTENCES[0]}\n", 0)
+    memory.call(RetractFact(id=first.id))
+    (rest,) = take_rows(memory, path, f"{row}\n", 0)
+    decide_about(memory, rest, "restated")
+
+    for day in ("Mondays", "Fridays"):
+        facts = take_rows(memory, path, f"{row} Ana works from home on {day}.\n", 0)
+        assert {fact.content for fact in facts} == {rest.content, f"{rest.content} Ana works from home on {day}."}
+
+
+@pytest.mark.parametrize("decided", [0, 1])
+@pytest.mark.parametrize("decision", ["retracted", "corrected"])
+def test_a_merged_row_has_the_pin_of_the_untouched_row(
+    memory: Memory, tmp_path: Path, decided: int, decision: str
+) -> None:
+    path = tmp_path / "n.csv"
+    rows = take_rows(memory, path, SENTENCES_HEAD + "\n".join([*SENTENCES, ""]), 0)
+    decide_about(memory, rows[decided], decision)
+    memory.call(PinFact(id=rows[1 - decided].id))
+
+    (merged,) = take_rows(memory, path, SENTENCES_HEAD + f"{' '.join(SENTENCES)}\n" * 2, 0)
 
     assert merged.pinned
-    assert merged.content == rows[1 - retracted].content
+
+
+@pytest.mark.parametrize(("decision", "stays"), [("none", False), ("corrected", True)])
+def test_a_merged_row_outlives_its_file_only_with_a_correction(
+    memory: Memory, tmp_path: Path, decision: str, stays: bool
+) -> None:
+    path = tmp_path / "n.csv"
+    first, second = take_rows(memory, path, SENTENCES_HEAD + "\n".join([*SENTENCES, ""]), 0)
+    decide_about(memory, first, "retracted")
+    text = decide_about(memory, second, decision)
+    take_rows(memory, path, SENTENCES_HEAD + f"{' '.join(SENTENCES)}\n" * 2, 0)
+
+    path.write_text(SENTENCES_HEAD)
+    take(memory, path, "csv", "shop", end_missing=True)
+
+    assert (text in [fact.content for fact in memory.call(ListFacts(project="shop")).facts]) == stays
+
+
+@pytest.mark.parametrize("retracted", [(0,), (1,), (0, 1)])
+def test_a_merged_row_with_all_values_of_a_retracted_one_is_held_back(
+    memory: Memory, tmp_path: Path, retracted: tuple[int, ...]
+) -> None:
+    path = tmp_path / "n.csv"
+    rows = take_rows(memory, path, UNMERGED, 0)
+    for number in retracted:
+        memory.call(RetractFact(id=rows[number].id))
+
+    untouched = [fact for number, fact in enumerate(rows) if number not in retracted]
+    assert take_rows(memory, path, MERGED, 0) == untouched
 
 
 @pytest.mark.parametrize("order", [1, -1])

@@ -69,7 +69,11 @@ def _decide_edit(statement: Statement, entry: str) -> Outcome:
     from cortex.memory.erasure import record_values
 
     if statement.decision == "restated":
-        return Outcome("add", entry)
+        held_back = statement.retracted | (sentences.collect(statement.last_read) - sentences.collect(statement.text))
+        text = sentences.remove(entry, held_back)
+        if text != entry and not sentences.collect(text):
+            return Outcome("hold")
+        return Outcome("add", text, is_files_own=text != entry)
     text = entry
     overrules = False
     retracted = statement.retracted

@@ -104,8 +104,8 @@ class DocumentUpdate:
         self._unpaired: list[Item] = []
         self._unpaired_bytes = 0
         self._earlier: dict[int, str] = {}
-        # By the hash of an entry, the facts of further entries that were edited to equal it, and those merged so far.
-        self._merged: dict[int, list[str]] = {}
+        # By the first fact that several equal entries continue, the other facts. One of the entries stands for all.
+        self._merged: dict[str, list[str]] = {}
         self._absorbed: set[str] = set()
         # The facts that ended when their next versions were stored, each with whether the report counts that.
         self._continued: dict[str, bool] = {}
@@ -175,10 +175,11 @@ class DocumentUpdate:
             )
         if unrelated:
             task.notice("a record replaces a different one with the same id; --name keeps two files apart")
-        for new, (first, *others) in group_pairs(task, entries, pairs).items():
-            self._earlier[_hash_entry(new.item)] = first
-            if others:
-                self._merged[_hash_entry(new.item)] = others
+        for equal, (first, *others) in group_pairs(task, entries, pairs):
+            for new in equal:
+                self._earlier[_hash_entry(new.item)] = first
+            if len(equal) > 1:
+                self._merged[first] = others
         task.decisions.claimed.update(self._earlier.values(), *self._merged.values())
 
     def _may_continue(self, old: OldEntry) -> bool:
@@ -251,15 +252,12 @@ class DocumentUpdate:
         accepted: list[Part] = []
         verdicts: list[Verdict] = []
         for item, new in parts:
-            earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
-            verdict = task.judge(judge, (item, new), None if earlier_id in self._absorbed else earlier_id)
+            verdict = self._judge_part(judge, item, new)
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
             if verdict.dismissed is not None:
                 self._note_dismissed(tx, verdict.dismissed)
             if not verdict.reason:
-                if self._merged and verdict.kept is None:
-                    verdict = self._add_merged(judge, item, verdict)
                 verdict = section_origins.date_version(tx, verdict, task.origins.get(item.key))
                 verdict = section_origins.add_commit(verdict, task.request.published)
                 accepted.append((item, verdict.new))
@@ -277,10 +275,13 @@ class DocumentUpdate:
                 versions.append(structs.replace(version, revisions=(), is_merge=True))
         return stored, tuple(versions)
 
-    def _add_merged(self, judge: EntryJudge, item: Item, verdict: Verdict) -> Verdict:
-        if fact_ids := self._merged.get(_hash_entry(item)):
-            verdict = judge.merge(verdict, fact_ids)
-            self._absorbed.update(fact.id for fact in verdict.merged)
+    def _judge_part(self, judge: EntryJudge, item: Item, new: RevisionContent) -> Verdict:
+        earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
+        if earlier_id is None or earlier_id in self._absorbed:
+            return self._task.judge(judge, (item, new))
+        verdict = self._task.judge(judge, (item, new), earlier_id, self._merged.get(earlier_id, ()))
+        if earlier_id in self._merged and not verdict.reason:
+            self._absorbed.add(earlier_id)
         if verdict.dropped_tags:
             reason = f"its merged rows have more than {limits.TAGS_MAX} tags; their old facts keep them"
             self._task.skip(f"{format_count(len(verdict.dropped_tags), 'tag')} of {item.where}", reason)
@@ -711,7 +712,7 @@ class DocumentUpdate:
                 reread = task.index.list_stored_from(tx, task.name, digest) if self._new.compared else set()
                 ending |= {fact.id for fact in gone if fact.id in reread}
             ending.update(self._new.match_identities(gone, task.name, self._kept_threads))
-            ending.update(self._earlier.values(), *self._merged.values())
+            ending.update(self._earlier.values(), *(self._merged[first] for first in self._absorbed))
         remaining = [fact for fact in gone if fact.id not in ending and fact.id not in self._outlived]
         if task.request.end_missing and not self._is_damaged:
             return ending | {fact.id for fact in remaining}

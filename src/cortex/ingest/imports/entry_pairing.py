@@ -3,7 +3,7 @@
 import itertools
 import re
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 
@@ -32,6 +32,8 @@ _MOVES_TRIED = 3
 _TITLE = re.compile(r"([^:;(]{1,200}): [^:;(]{1,60}: ")
 _TITLE_LIKENESS_MIN = 0.8
 _CATEGORY_WORDS_MAX = 4
+# The order in which decisions apply to a merged entry. A dismissal is compared with the file's own text.
+_MERGE_ORDER = ("dismissed", "corrected", "none", "restated")
 
 
 @dataclass(eq=False)
@@ -255,25 +257,18 @@ class _Matcher:
         del self._old[old]
 
 
-def group_pairs(task: ImportTask, entries: list[NewEntry], pairs: Pairs) -> dict[NewEntry, list[str]]:
-    """Map entries to the ids of the facts that they continue. Of equal entries, only the first becomes a fact.
-
-    Each list starts with the fact whose decision applies. A dismissal may hold back the whole first entry, so the next
-    one has the other facts too. Of several corrected facts, only one is continued.
-    """
+def group_pairs(task: ImportTask, entries: list[NewEntry], pairs: Pairs) -> Iterator[tuple[list[NewEntry], list[str]]]:
+    """Yield each group of equal entries, which become one fact, with the ids of the facts that it continues."""
     groups: dict[Hashable, list[NewEntry]] = defaultdict(list)
     for new in entries if pairs else ():
         item = new.item
         place = (task.choose_project(item), item.key, item.thread, item.seq)
         groups[place, new.part.content, item.type, item.valid_from, item.valid_until].append(new)
-    continued: dict[NewEntry, list[str]] = {}
     for equal in groups.values():
         olds = [pairs[new].statement for new in equal if new in pairs]
-        plain = [old.fact.id for old in olds if old.decision in ("none", "restated")]
-        corrected = [old.fact.id for old in olds if old.decision == "corrected"]
-        lists = [[old.fact.id, *plain] for old in olds if old.decision == "dismissed"]
-        continued.update(zip(equal, filter(None, [*lists, corrected[:1] + plain]), strict=False))
-    return continued
+        olds.sort(key=lambda old: (_MERGE_ORDER.index(old.decision), old.fact.recorded_at))
+        if olds:
+            yield equal, [old.fact.id for old in olds]
 
 
 def _has_lost_heading(new: NewEntry, old: OldEntry) -> bool:

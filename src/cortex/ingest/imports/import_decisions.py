@@ -207,27 +207,55 @@ class EntryJudge:
         notice = f"was edited after it was shared as {shared_id[-8:]}; `cortex private share` publishes the new text"
         return verdict._replace(new=new, revisions=tuple(revisions), notices=(*verdict.notices, notice))
 
-    def overrule(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
+    def overrule(self, new: RevisionContent, earlier_id: str | None, merged_ids: Sequence[str]) -> Verdict:
         """Store an entry as it is, whatever was decided about it."""
         history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
-        return Verdict(new, earlier=history[-1] if history else None)
+        if not history:
+            return Verdict(new)
+        merged = tuple(statement.fact for statement in self._read_statements(merged_ids))
+        return self._merge_details(Verdict(new, earlier=history[-1], merged=merged))
 
     def merge(self, verdict: Verdict, fact_ids: Sequence[str]) -> Verdict:
-        """Let an entry continue further facts. Repeat a person's changes to all of them, so that the latest wins."""
-        own_ids = [verdict.earlier.id] if verdict.earlier else []
-        found = (statements.read_statement(self._tx, fact_id, self._now) for fact_id in (*own_ids, *fact_ids))
-        kept = [statement for statement in found if statement and not statement.dismissal]
+        """Let an entry continue further facts, whose entries were edited to equal it. The decisions about all apply."""
+        if verdict.reason or verdict.kept:
+            return verdict
+        for other in self._read_statements(fact_ids):
+            last = (verdict.new, *verdict.revisions)[-1]
+            # The other entry is gone, so its fact needs a next version even if the text is the same.
+            step = self._continue(last, other._replace(has_lapsed=True))
+            if step.dismissed:
+                return step._replace(new=verdict.new)
+            # The review can ask about only one overruled correction. A fact that is not continued stays the person's.
+            if len(step.revisions) > 1 and len(verdict.revisions) > 1:
+                continue
+            if step.revisions:
+                notices = tuple(dict.fromkeys((*verdict.notices, *step.notices)))
+                verdict = verdict._replace(revisions=(*verdict.revisions[:-1], *step.revisions), notices=notices)
+            if step.earlier:
+                verdict = verdict._replace(merged=(*verdict.merged, other.fact))
+        return self._merge_details(verdict)
+
+    def _merge_details(self, verdict: Verdict) -> Verdict:
+        """Repeat a person's changes to the details of all merged facts, so that the latest wins."""
+        if not verdict.merged:
+            return verdict
+        fact_ids = [fact.id for fact in (verdict.earlier, *verdict.merged) if fact]
+        kept = [statement for statement in self._read_statements(fact_ids) if not statement.dismissal]
         if not kept:
             return verdict
         edits = sorted((edit for statement in kept for edit in statement.edits), key=lambda edit: edit[1].recorded_at)
         last = (verdict.new, *verdict.revisions)[-1]
         repeated = structs.replace(_repeat_details(last, kept[0]._replace(edits=edits)), key=last.key)
+        if kept[0].decision == "corrected":  # the text remains the person's, even if sentences are held back
+            repeated = _remove_from_meta(repeated, HELD_BACK_KEY)
         if repeated != last:
             repeated = structs.replace(repeated, salt=self._ctx.new_salt())
             verdict = verdict._replace(revisions=(*verdict.revisions[:-1], repeated))
         tags, _ = repeat_labels(msgspec.json.decode(verdict.new.tags), {}, edits)
-        merged = tuple(statement.fact for statement in kept if statement.fact.id not in own_ids)
-        return verdict._replace(merged=merged, dropped_tags=tuple(tags[: -limits.TAGS_MAX]))
+        return verdict._replace(dropped_tags=tuple(tags[: -limits.TAGS_MAX]))
+
+    def _read_statements(self, fact_ids: Sequence[str]) -> list[StoredStatement]:
+        return [found for one in fact_ids if (found := statements.read_statement(self._tx, one, self._now))]
 
     def is_stored(self, new: RevisionContent) -> bool:
         return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)
@@ -321,8 +349,10 @@ class EntryJudge:
             body = statement.last_read if has_same_subject else body
         has_moved = source is not earlier or not (earlier.edits and _is_in_place(new, earlier.entry))
         outcome = reconcile.decide(statement, body, has_moved=has_moved)
-        if outcome.action == "add":
+        if outcome.action == "add" and outcome.text == body:
             return Verdict(new)
+        if outcome.action == "add":
+            return self._build_version(new, source._replace(edits=[]), outcome)
         if outcome.action == "hold":
             return Verdict(new, source.dismissal or "it was retracted here", dismissed=source.fact)
         if outcome.action == "keep":
@@ -433,6 +463,13 @@ def _repeat_details(new: RevisionContent, earlier: StoredStatement) -> RevisionC
 
 def _add_to_meta(new: RevisionContent, name: str, value: int | str) -> RevisionContent:
     return structs.replace(new, meta=fields.encode_meta({**msgspec.json.decode(new.meta or "{}"), name: value}))
+
+
+def _remove_from_meta(new: RevisionContent, name: str) -> RevisionContent:
+    meta = msgspec.json.decode(new.meta or "{}")
+    if meta.pop(name, None) is None:
+        return new
+    return structs.replace(new, meta=fields.encode_meta(meta))
 
 
 def _skip_revised(new: RevisionContent, statement: StoredStatement) -> Verdict:

@@ -2,7 +2,7 @@
 
 import hashlib
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -150,11 +150,13 @@ class ImportTask:
         self.personal += bool(fact.personal)
         return fact
 
-    def judge(self, judge: EntryJudge, part: Part, earlier_id: str | None = None) -> Verdict:
+    def judge(
+        self, judge: EntryJudge, part: Part, earlier_id: str | None = None, merged_ids: Sequence[str] = ()
+    ) -> Verdict:
         """Decide about a part, and report it if the user's decisions change or skip it."""
         item, new = part
         if self.request.restore_forgotten:
-            return judge.overrule(new, earlier_id)
+            return judge.overrule(new, earlier_id, merged_ids)
         verdict = judge.judge(new, earlier_id)
         # A turn that was read as a row has other words now, so a comparison of sentences would miss a decision.
         was_row = verdict.earlier is not None and verdict.earlier.thread is None and new.thread is not None
@@ -167,6 +169,8 @@ class ImportTask:
             if before.reason and not (before.kept and item.distinction) and not judge.is_stored(new):
                 verdict = before
                 break
+        if merged_ids:
+            verdict = judge.merge(verdict, merged_ids)
         if verdict.reason:
             self.skip(item.where, f"{verdict.reason}; --restore-forgotten stores it again", loss=False)
         for notice in verdict.notices:
