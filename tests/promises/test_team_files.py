@@ -296,3 +296,21 @@ def test_reported_text_names_its_key_and_is_compared_with_the_clone(
         for output in (ben.run("search", "Node"), ben.run("recall"), json.dumps(ben.start_session("2"))):
             assert "git:Olga via key bot" in output
             assert mark in output
+
+
+def test_retracted_sentence_stays_out_after_the_rest_is_stored_by_hand(team: Team, ana: Teammate) -> None:
+    rest = "Releases are built on Fridays."
+    ben = team.join("ben")
+
+    def share(text: str) -> dict[str, Any]:
+        ana.write("build.md", text)
+        ana.push()
+        ben.pull()
+        return read_facts(ben)
+
+    ben.ask("retract", share(f"{OLD}.")[f"{OLD}."]["id"])
+    assert share(f"{OLD}. {rest}").keys() == {rest}
+    ben.ask("store", rest)
+
+    for name in ("Olga", "Nils"):
+        assert share(f"{OLD}. {rest} {name} signs them.").keys() == {rest, f"{rest} {name} signs them."}

@@ -197,19 +197,15 @@ class TeamPlan:
         outcome = reconcile.decide(known, file.content)
         if outcome.action == "add":
             self._end(linked)
-            self._add(statement)
-        elif outcome.action == "continue":
-            self._continue(statement, linked, edits, known, outcome)
+            if self._add(statement):
+                self._apply_decision(linked, known, outcome)
+        elif outcome.action == "continue" and self._continue(statement, linked, edits, known):
+            self._apply_decision(linked, known, outcome)
 
     def _continue(
-        self,
-        statement: FileGroup,
-        linked: LinkedFact,
-        edits: dict[str, Any],
-        known: reconcile.Statement,
-        outcome: reconcile.Outcome,
-    ) -> None:
-        """Store the file's text, and after it the text that also respects the person's decision, if that differs."""
+        self, statement: FileGroup, linked: LinkedFact, edits: dict[str, Any], known: reconcile.Statement
+    ) -> bool:
+        """Store the file's text as the fact's next version. Return False if that text was forgotten."""
         file = statement.files[0]
         if linked.fact.retired_at is None:
             if known.has_lapsed or known.decision == "dismissed":
@@ -218,7 +214,11 @@ class TeamPlan:
         elif new_id := self._add(statement):
             self.continued.append((linked.fact.id, new_id))
         else:
-            return
+            return False
+        return True
+
+    def _apply_decision(self, linked: LinkedFact, known: reconcile.Statement, outcome: reconcile.Outcome) -> None:
+        """After the file's text, store the text that also respects the person's decision, if that differs."""
         change = self.changes[-1]
         meta = msgspec.json.decode(change.new.meta or "{}")
         if outcome.overrules:
