@@ -61,6 +61,9 @@ def merge(base: str, corrected: str, edited: str, *, is_record: bool = False) ->
         rivals = [other for other in from_file if max(edit.start, other.start) < min(edit.end, other.end)]
         if any(rival.new for rival in rivals):
             has_conflict |= not is_in_file
+            # Only the sentences that the file changed lose their correction.
+            parts = [] if is_in_file else _split_edit(original, edit)
+            edits += [part for part in parts if not any(rival.start <= part.start < rival.end for rival in rivals)]
         elif edit.start < edit.end or not is_in_file:
             edits.append(edit)
     merged: list[_Sentence] = []
@@ -89,6 +92,17 @@ def _list_edits(before: list[_Sentence], after: list[_Sentence]) -> Iterator[_Ed
             yield from (_Edit(at, at + 1, [sentence]) for at, sentence in enumerate(after[first:last], start))
         elif kind != "equal":
             yield _Edit(start, end, after[first:last])
+
+
+def _split_edit(before: list[_Sentence], edit: _Edit) -> list[_Edit]:
+    """Split an edit by old sentence. Each new sentence replaces the one with which it shares the most words."""
+    words = {at: set(before[at].text.split()) for at in range(edit.start, edit.end)}
+    replacements: dict[int, list[_Sentence]] = {at: [] for at in words}
+    for sentence in edit.new:
+        new_words = set(sentence.text.split())
+        shared = {at: len(new_words & old_words) for at, old_words in words.items()}
+        replacements[max(shared, key=shared.__getitem__)].append(sentence)
+    return [_Edit(at, at + 1, new) for at, new in replacements.items()]
 
 
 def _normalize(sentence: _Sentence) -> str:
