@@ -291,22 +291,6 @@ def test_a_retracted_sentence_stays_out_after_the_rest_is_stored_by_hand(memory:
         assert {fact.content for fact in facts} == {rest.content, f"{rest.content} Ana works from home on {day}."}
 
 
-@pytest.mark.parametrize("corrected", [0, 1])
-def test_an_edit_of_a_deleted_sentence_keeps_the_correction_next_to_it(
-    memory: Memory, tmp_path: Path, corrected: int
-) -> None:
-    path = tmp_path / "n.csv"
-    (fact,) = take_rows(memory, path, f"{SENTENCES_HEAD}{' '.join(SENTENCES)}\n", 0)
-    correction = SENTENCES[corrected].replace("Ana", "Ana never")
-    memory.call(ReviseFact(id=fact.id, content=correction))
-    deleted = SENTENCES[1 - corrected]
-    edited = deleted.replace("Ana", "Ana now")
-
-    (fact,) = take_rows(memory, path, f"{SENTENCES_HEAD}{' '.join(SENTENCES).replace(deleted, edited)}\n", 0)
-
-    assert sorted(fact.content.split()) == sorted(f"{edited} {correction}".split())
-
-
 @pytest.mark.parametrize("decided", [0, 1])
 @pytest.mark.parametrize("decision", ["retracted", "corrected"])
 def test_a_merged_row_has_the_pin_of_the_untouched_row(

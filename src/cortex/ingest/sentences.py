@@ -1,6 +1,7 @@
 """Comparison of texts sentence by sentence, so that an edit in one place leaves a decision about another alone."""
 
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from difflib import SequenceMatcher
 from typing import NamedTuple
 
@@ -52,29 +53,48 @@ def merge(base: str, corrected: str, edited: str, *, is_record: bool = False) ->
     original, ours, theirs = (_split(text, is_record=is_record) for text in (base, corrected, edited))
     if max(len(original), len(ours), len(theirs)) > MERGED_SENTENCES_MAX:
         return edited, edited != corrected
-    from_file = list(_list_edits(original, theirs))
-    in_file = set(map(_normalize, theirs))
-    edits = list(from_file)
-    has_conflict = False
-    for edit in _list_edits(original, ours):
-        is_in_file = in_file.issuperset(map(_normalize, edit.new))
-        rivals = [other for other in from_file if max(edit.start, other.start) < min(edit.end, other.end)]
-        if any(rival.new for rival in rivals):
-            has_conflict |= not is_in_file
-            # Only the sentences that the file changed lose their correction.
-            parts = [] if is_in_file else _split_edit(original, edit)
-            edits += [part for part in parts if not any(rival.start <= part.start < rival.end for rival in rivals)]
-        elif edit.start < edit.end or not is_in_file:
-            edits.append(edit)
+    edits, has_conflict = _combine_edits(original, ours, theirs)
     merged: list[_Sentence] = []
     position = 0
     for edit in sorted(edits, key=lambda edit: (edit.start, edit.end)):
         merged += [*original[position : edit.start], *edit.new]
         position = max(position, edit.end)
     merged += original[position:]
+    # The person may have moved a sentence that the file replaced.
+    outdated = _count(original).keys() - _count(theirs).keys()
+    merged = [sentence for sentence in merged if _normalize(sentence) not in outdated]
+    # Both may have put the same sentence in different places.
+    has_conflict |= not _count(merged) <= _count(ours) | _count(theirs)
     text = edited if list(map(_normalize, merged)) == list(map(_normalize, theirs)) else _join(merged)
     # The file may have moved a sentence that the person replaced.
     return remove(text, collect(base) - collect(corrected)), has_conflict
+
+
+def _combine_edits(
+    original: list[_Sentence], ours: list[_Sentence], theirs: list[_Sentence]
+) -> tuple[list[_Edit], bool]:
+    """Return the file's edits with those of the person that they leave alone, and whether any conflict."""
+    from_file = list(_list_edits(original, theirs))
+    new_in_file = _count(sentence for edit in from_file for sentence in edit.new)
+    in_correction = _count(ours)
+    edits = list(from_file)
+    has_conflict = False
+    for edit in _list_edits(original, ours):
+        is_in_file = _count(edit.new).keys() <= new_in_file.keys()
+        rivals = [other for other in from_file if other.new and edit.start < other.end and other.start < edit.end]
+        if rivals:
+            # A sentence that only the file has may be a new wording of one that the person deleted.
+            has_deletion = len(edit.new) < edit.end - edit.start
+            has_other_text = any(_normalize(one) not in in_correction for rival in rivals for one in rival.new)
+            has_conflict |= not is_in_file or (has_deletion and has_other_text)
+        is_replaced = any(max(edit.start, rival.start) < min(edit.end, rival.end) for rival in rivals)
+        if not is_replaced and (edit.start < edit.end or not is_in_file):
+            edits.append(edit)
+    return edits, has_conflict
+
+
+def _count(sentences: Iterable[_Sentence]) -> Counter[str]:
+    return Counter(map(_normalize, sentences))
 
 
 def _list_words(sentence: list[Line]) -> Words:
@@ -92,17 +112,6 @@ def _list_edits(before: list[_Sentence], after: list[_Sentence]) -> Iterator[_Ed
             yield from (_Edit(at, at + 1, [sentence]) for at, sentence in enumerate(after[first:last], start))
         elif kind != "equal":
             yield _Edit(start, end, after[first:last])
-
-
-def _split_edit(before: list[_Sentence], edit: _Edit) -> list[_Edit]:
-    """Split an edit by old sentence. Each new sentence replaces the one with which it shares the most words."""
-    words = {at: set(before[at].text.split()) for at in range(edit.start, edit.end)}
-    replacements: dict[int, list[_Sentence]] = {at: [] for at in words}
-    for sentence in edit.new:
-        new_words = set(sentence.text.split())
-        shared = {at: len(new_words & old_words) for at, old_words in words.items()}
-        replacements[max(shared, key=shared.__getitem__)].append(sentence)
-    return [_Edit(at, at + 1, new) for at, new in replacements.items()]
 
 
 def _normalize(sentence: _Sentence) -> str:
