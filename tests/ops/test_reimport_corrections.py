@@ -38,6 +38,12 @@ MERGED = {
         "- Stop the app.\n- Run migrations.\n- Notify sales.",
         "- Stop the app.\n- Run migrations.\n- Notify sales.",
     ),
+    "the person repeats a line that the file changes": (
+        "Staging:\n- Host is stage1.\n\nProduction:\n- Host is prod1.\n- Backups are on.",
+        "Staging:\n- Host is stage1.\n- Backups are on.\n\nProduction:\n- Host is prod1.\n- Backups are on.",
+        "Staging:\n- Host is stage1.\n\nProduction:\n- Host is prod1.\n- Backups are off.",
+        "Staging:\n- Host is stage1.\n- Backups are on.\n\nProduction:\n- Host is prod1.\n- Backups are off.",
+    ),
     "the person adds a line that stands elsewhere": (
         "Staging:\n- Host is stage1.\n\nProduction:\n- Host is prod1.\n- Backups are on.",
         "Staging:\n- Host is stage1.\n- Backups are on.\n\nProduction:\n- Host is prod1.\n- Backups are on.",

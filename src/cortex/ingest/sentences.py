@@ -60,8 +60,9 @@ def merge(base: str, corrected: str, edited: str, *, is_record: bool = False) ->
         merged += [*original[position : edit.start], *edit.new]
         position = max(position, edit.end)
     merged += original[position:]
-    # The person may have moved a sentence that the file replaced.
-    outdated = _count(original).keys() - _count(theirs).keys()
+    # The person may have moved a sentence that the file replaced. A copy that they added is their own.
+    added = _count(ours) - _count(original)
+    outdated = _count(original).keys() - _count(theirs).keys() - added.keys()
     merged = [sentence for sentence in merged if _normalize(sentence) not in outdated]
     # Both may have put the same sentence in different places.
     has_conflict |= not _count(merged) <= _count(ours) | _count(theirs)
