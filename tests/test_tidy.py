@@ -33,13 +33,6 @@ def read_sources() -> dict[str, str]:
     return {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in SOURCES}
 
 
-def test_a_possessive_group_ends_with_a_failing_branch() -> None:
-    """Before Python 3.11.5, `(?:a+b)*+` goes on from where its last, failed round stopped. `|(?!)` resets the position."""
-    unguarded = re.compile(r"(?<!\|\(\?!\))(?<![^\\]\\)\)(?:[*+?]|\{\{?[\d,]*\}?\})\+")
-
-    assert [path for path, text in read_sources().items() if unguarded.search(text)] == []
-
-
 def test_only_the_registry_runs_sql_on_the_table_of_records() -> None:
     in_sql = re.compile(r"(?i)\b(FROM|INTO|UPDATE|JOIN|TABLE)\s+(\w+\.)?hub_state\b|[\"']hub_state\b|\{RECORD_TABLE\}")
 

@@ -14,6 +14,8 @@ from pathlib import Path
 LOCK = Path("constraints.txt")
 # Neither CI nor the images install the benchmark's peers, and their bounds would hold back other packages.
 UNLOCKED_EXTRAS = {"peers"}
+# The same goes for the bounds that only Intel Macs need.
+INTEL_MAC_MARKER = "; sys_platform == 'darwin' and platform_machine == 'x86_64'"
 
 
 def read_requirements() -> tuple[str, list[str]]:
@@ -26,7 +28,8 @@ def read_requirements() -> tuple[str, list[str]]:
             requirements.update(extra)
     for group in config["dependency-groups"].values():
         requirements.update(entry for entry in group if isinstance(entry, str))
-    return project["requires-python"].removeprefix(">="), sorted(requirements)
+    locked = [requirement for requirement in requirements if not requirement.endswith(INTEL_MAC_MARKER)]
+    return project["requires-python"].removeprefix(">="), sorted(locked)
 
 
 def render_header(python: str, requirements: list[str], pins: str) -> str:

@@ -175,8 +175,6 @@ def test_unreferenced_memory_is_closed() -> None:
     indirect=["path"],
 )
 def test_no_acknowledged_write_is_lost(program: str, writes_min: int, path: str) -> None:
-    if program == "never_close" and (3, 12) <= sys.version_info < (3, 12, 3):
-        pytest.skip("these versions of Python start no thread once the main thread has ended")
     acknowledged = set(run_program(program, path))
 
     with cortex.open(path) as memory:

@@ -1,6 +1,5 @@
 """A private network for a test: one namespace for each node, and one for the switch and the clients."""
 
-import ctypes
 import os
 import secrets
 import subprocess
@@ -12,7 +11,6 @@ from typing import IO
 from cortex.bench.cluster.local_node import LocalNode
 from suites import skip_for_privilege
 
-CLONE_NEWNET = 0x40000000
 UNUSED_MAC = "02:00:00:00:00:01"
 SUBNET = "10.84.84"
 
@@ -57,9 +55,8 @@ class PrivateNetwork:
 
 
 def enter_namespace(namespace: IO[bytes]) -> None:
-    """Move this thread, and the threads that it starts from now on. `os.setns` needs Python 3.12."""
-    if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    """Move this thread, and the threads that it starts from now on."""
+    os.setns(namespace, os.CLONE_NEWNET)
 
 
 @contextmanager

@@ -1,10 +1,9 @@
 """SHA-256 for short values. Importing `hashlib` loads OpenSSL, which takes a noticeable part of a hook's time."""
 
-import sys
 from importlib import import_module
 
 try:  # The standard library's `random` does the same.
-    _module = import_module("_sha2" if sys.version_info >= (3, 12) else "_sha256")
+    _module = import_module("_sha2")
 except ImportError:
     _module = import_module("hashlib")
 

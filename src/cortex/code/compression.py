@@ -1,12 +1,7 @@
 """Compression of stored values."""
 
 import io
-import sys
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
+from compression import zstd
 
 STREAM_ERRORS = (zstd.ZstdError, EOFError, TypeError)
 

@@ -16,7 +16,7 @@ from cortex.settings.project_detection import resolve_path
 DISCOVER_IMPORTS_PER_FILE_MAX = 1_000
 
 # Matches a code span, in which `@` imports nothing, or a path, in which a backslash escapes a space.
-_IMPORT = re.compile(r"`[^`]*+`|(?<![^\s(*])@((?:\\ |[^\s`]|(?!)){1,500}+)")
+_IMPORT = re.compile(r"`[^`]*+`|(?<![^\s(*])@((?:\\ |[^\s`]){1,500}+)")
 _PLAIN_NAMES = frozenset({"README", "CONTRIBUTING", "CONVENTIONS", "NOTES", "RULES", "TODO"})
 
 

@@ -20,12 +20,12 @@ Place: TypeAlias = tuple[Step, ...]
 
 # Strings are matched first, so that `//` inside one is not a comment. An unclosed string or comment matches to the end
 # of the text and is kept. Searching for its end again from each quote or slash would take quadratic time.
-_STRING = r'"(?:[^"\\]++|\\.|(?!))*+"?'
+_STRING = r'"(?:[^"\\]++|\\.)*+"?'
 _COMMENTS = re.compile(rf"{_STRING}|(//[^\r\n]*|/\*.*?\*/)|/\*.*", re.DOTALL)
 _TRAILING = re.compile(rf"{_STRING}|(,)(?=[ \t\r\n]*[}}\]])", re.DOTALL)
 _SPACE = re.compile(r"[ \t\r\n]*")
 # The rest of a line. A comment there belongs to the item before it.
-_LINE_REST = re.compile(r"[ \t]*(?:/\*[^\r\n]*?\*/[ \t]*|(?!))*+(?://[^\r\n]*)?(?=\r?\n)")
+_LINE_REST = re.compile(r"[ \t]*(?:/\*[^\r\n]*?\*/[ \t]*)*+(?://[^\r\n]*)?(?=\r?\n)")
 _INDENTED = re.compile(r"\n([ \t]+)(?=[^ \t\r\n])")
 _DECODER = json.JSONDecoder()
 

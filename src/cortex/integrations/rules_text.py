@@ -12,7 +12,7 @@ _BEGIN = "<!-- cortex: begin"
 _END = "<!-- cortex: end -->"
 _WARNING = " (`cortex install` overwrites this section; add your own text outside it) -->"
 # A section contains no other marker, so a begin marker without an end never matches.
-_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?(?:# |// )?{_BEGIN}(?:(?!<!-- cortex: ).|(?!))*+{_END}\r?\n?", re.DOTALL)
+_SECTION = re.compile(rf"(?:(?<=\n)\r?\n)?(?:# |// )?{_BEGIN}(?:(?!<!-- cortex: ).)*+{_END}\r?\n?", re.DOTALL)
 
 # The front matter that makes a client read a rule at every start, by path pattern. Other files need none.
 _HEADS = {

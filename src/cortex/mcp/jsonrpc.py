@@ -30,7 +30,7 @@ Outgoing = JSONRPCMessage | bytes | list[JSONRPCMessage]
 ANSWERS = (JSONRPCResponse, JSONRPCError, EncodedResponse, list)
 
 # A JSON string. It also matches an unclosed one, so that no input is scanned twice.
-_TEXT = re.compile(rb'"(?:[^"\\]++|\\.|(?!))*+"?', re.DOTALL)
+_TEXT = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 
 
 class NotAMessage(Exception):

@@ -4,7 +4,7 @@ It is encrypted, so that only a host can write it. An erasure deletes it, and th
 """
 
 import hashlib
-import sys
+from compression import zstd
 from functools import cache
 
 import msgspec
@@ -19,11 +19,6 @@ from cortex.ledger.checkpoint import Signer
 from cortex.postgres.connections import Connection
 from cortex.postgres.tables import LOG_ID, ChainRow
 from cortex.postgres.working_copy import WorkingCopy
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 # A user below both of these loads faster from their rows. An empty copy has half a megabyte.
 IMAGE_REVISIONS_MIN = 128

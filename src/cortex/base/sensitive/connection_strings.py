@@ -12,7 +12,7 @@ _NEIGHBOUR_CHARS_MAX = 120
 # People leave `@`, `#`, `?` and `/` unescaped in passwords. A port followed by a path is not a password.
 _URL = compile_lazily(
     r"://(?P<user>[^\s:/?#\"'<>\[]{0,128}+):(?![0-9]{0,5}[/?#,]|(?:port|[$%{][^\s/@]{1,32})/)"
-    r"(?P<password>(?:[^\s@\"'<>:]|:(?!//)|(?!)){1,256}+(?:@[^\s@/?,;\"'<>]{0,64}+(?=@)|(?!)){0,3}+)@[\w\[]"
+    r"(?P<password>(?:[^\s@\"'<>:]|:(?!//)){1,256}+(?:@[^\s@/?,;\"'<>]{0,64}+(?=@)){0,3}+)@[\w\[]"
 )
 _ORACLE = compile_lazily(
     r"(?:jdbc:oracle:\w{3,4}:|(?:sqlplus|expdp|impdp) (?:-\w )?)(?P<user>\w{1,64}+)/(?P<password>[^\s@]{3,128}+)@"
@@ -24,7 +24,7 @@ _WITHOUT_SCHEME = compile_lazily(
 # The key=value pairs of ODBC, ADO.NET, JDBC and libpq.
 _PASSWORD_PAIR = compile_lazily(
     r"(?:password|pwd)=(?:(?<=pwd=)\{(?P<braced>[^{}\n\"]{4,128}+)\}|'(?P<quoted>[^'\n]{4,128}+)'"
-    r"|(?P<plain>(?:[^\s;&,\"'`\\]|[&,](?![\w.]{1,32}=|\s)|(?!)){4,128}+))"
+    r"|(?P<plain>(?:[^\s;&,\"'`\\]|[&,](?![\w.]{1,32}=|\s)){4,128}+))"
 )
 # Any other key=value pair in a connection string. Keyword arguments in code use commas, so they do not match.
 _OTHER_PAIR = compile_lazily(

@@ -80,7 +80,7 @@ _SEPARATORS = (
     # `DB_PASSWORD = "…"`, `"password": "…"`, `**Password:** …`
     r"[\w-]{0,32}+\\?[\"'`\]*]{0,2}[ \t]{0,4}+(?:=>|:=|=|:(?:\*\*)?)",
     # The value is alone on the next line.
-    r"(?:\*\*)?:(?:\*\*)?[ \t]{0,4}+(?:\r?\n|\\n|(?!)){1,2}+[ \t]{0,16}+(?!\S{0,256}+[ \t]{1,4}+\S)",
+    r"(?:\*\*)?:(?:\*\*)?[ \t]{0,4}+(?:\r?\n|\\n){1,2}+[ \t]{0,16}+(?!\S{0,256}+[ \t]{1,4}+\S)",
     # The value is alone in the next cell of a table.
     r"[ \t]{0,64}+\|(?=[ \t]{0,64}+[^\s|]{6,256}+[ \t]{0,64}+\|)",
     # `<password>…</password>`
@@ -95,7 +95,7 @@ _VALUE = compile_lazily(
     r"(?=[ \t]{0,4}\S{0,64}(?:[0-9]|[a-z][A-Z]))"
     r"|(?P<bare>s?[ \t]))"
     r"[ \t]{0,4}+(?P<quote>\\?[\"'`])?(?:(?:[Bb]earer|[Bb]asic|[Tt]oken)[ \t]{1,4}+)?"
-    r"(?P<value>(?(quote)(?:(?!(?P=quote))(?:\\\S|\S)|(?!)){6,256}+|[^\s\"'`\\,;]{6,256}+))",
+    r"(?P<value>(?(quote)(?:(?!(?P=quote))(?:\\\S|\S)){6,256}+|[^\s\"'`\\,;]{6,256}+))",
     re.ASCII,
 )
 # Every reportable value contains a digit, irregular capitals or an inner symbol.

@@ -21,7 +21,7 @@ _COMMANDS = ("curl ", "mysql", "mariadb ", "redis-cli ", " login ", "mongo", "sq
 _SHORT_OPTIONS = (" -p", " -u", " -a ", " --user")
 _VALUE_CHARS_MIN = 4
 
-_QUOTED = r"""(?:'((?:[^'\n]|''|(?!)){1,256}+)'|"([^"\n]{1,256}+)"|\\"([^"\\\n]{1,256}+)\\")(?!\w)"""
+_QUOTED = r"""(?:'((?:[^'\n]|''){1,256}+)'|"([^"\n]{1,256}+)"|\\"([^"\\\n]{1,256}+)\\")(?!\w)"""
 _WORD = r"""(?![-=])([^\s"'`;,\\]{1,256}+)"""
 _VALUE = rf"(?:{_QUOTED}|{_WORD})"
 _NAME = r"(?:password|passwd|passphrase|(?<=\w[_.])pass|(?<!old)pwd)"

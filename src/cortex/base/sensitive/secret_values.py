@@ -48,7 +48,7 @@ _TECHNICAL_NAME = compile_lazily(
 # Ticket numbers, commit hashes and identifiers in code. Some real passwords look like these too.
 _IDENTIFIER = compile_lazily(
     r"[A-Z]{2,10}(?:-[0-9]+)+|(?:gh|bpo)-[0-9]+|[0-9a-f]{40}"
-    r"|[a-z]{2,}(?:[A-Z][a-z]+)+[0-9]?|[a-z]{2,}+[0-9]{0,2}(?:[_.][a-z]++[0-9]?|(?!))++"
+    r"|[a-z]{2,}(?:[A-Z][a-z]+)+[0-9]?|[a-z]{2,}+[0-9]{0,2}(?:[_.][a-z]++[0-9]?)++"
 )
 _WEAK_PASSWORD = compile_lazily(
     r"(?:my)?(?:p[a@]ssw0rd|p@ssword|(?:password|passwort|secret)[@#!]?[0-9])[0-9]*\W?|[0-9]{5,}[a-z]{3,}",

@@ -1,7 +1,5 @@
 """The `cortex restore` and `cortex migrate` commands, which replace or upgrade the whole database."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

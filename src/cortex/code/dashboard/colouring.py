@@ -20,8 +20,8 @@ switch throw trait true try use using var void while with yield"""
 _HASH_COMMENT = r"#[^\n]*"
 _SLASH_COMMENT = r"//[^\n]*|/\*.*?(?:\*/|\Z)"
 # Every string pattern also matches without its closing quote, so that no text is scanned twice.
-_DOUBLE_QUOTED = r'""".*?(?:"""|\Z)|"(?:\\.|[^"\\\n]|(?!))*+"?'
-_SINGLE_QUOTED = r"'''.*?(?:'''|\Z)|'(?:\\.|[^'\\\n]|(?!))*+'?|`[^`]*+`?"
+_DOUBLE_QUOTED = r'""".*?(?:"""|\Z)|"(?:\\.|[^"\\\n])*+"?'
+_SINGLE_QUOTED = r"'''.*?(?:'''|\Z)|'(?:\\.|[^'\\\n])*+'?|`[^`]*+`?"
 _CHARACTER = r"'\\?.'"
 
 

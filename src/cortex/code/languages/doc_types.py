@@ -6,7 +6,7 @@ from collections.abc import Callable
 from cortex.code.form.builder import FormBuilder
 from cortex.code.form.expressions import OPAQUE
 
-_TYPE = r"(?:[\w\\.$|?!\[\]]|<[^>\n]{0,200}>+|(?!)){1,200}+"
+_TYPE = r"(?:[\w\\.$|?!\[\]]|<[^>\n]{0,200}>+){1,200}+"
 _TAG = re.compile(rf"@(param|return|var|type)s?[ \t]+\{{?({_TYPE})=?\}}?(?!\S)(?:[ \t]+\[?([\w$.]+))?")
 _OPTION = re.compile(r"([\w\\$]+(?:\.\w+)*)(?:\.?<(.*?)>+)?((?:\[\])*)")
 _CONTAINERS = frozenset({"array", "list", "iterable", "set", "generator"})

@@ -55,7 +55,7 @@ _SCRIPT = (
 )
 # A generic call signature on a line of its own, after a member without a semicolon.
 _CALL_SIGNATURE = _Workaround(
-    rb"(?m)^(?![ \t]*(?://|/?\*)).*[\w>\])'\"}]\n(?:[ \t]*+(?://.*|/?\*.*)?\n|(?!))*+[ \t]*([ \t])(?=<)",
+    rb"(?m)^(?![ \t]*(?://|/?\*)).*[\w>\])'\"}]\n(?:[ \t]*+(?://.*|/?\*.*)?\n)*+[ \t]*([ \t])(?=<)",
     lambda _: b";",
 )
 _TYPESCRIPT = (

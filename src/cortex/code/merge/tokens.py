@@ -6,7 +6,7 @@ from collections import Counter
 _TOKEN = re.compile(rb"\w+|[^\w\s]")
 # Match escaped quotes separately. Treating each as the start of a string would take quadratic time.
 _TOKEN_OR_STRING = re.compile(
-    rb""""(?:\\.|[^"\\]|(?!))*+"|'(?:\\.|[^'\\]|(?!))*+'|`(?:\\.|[^`\\]|(?!))*+`|\\["'`]|[\w\x80-\xff]+|\S""", re.DOTALL
+    rb""""(?:\\.|[^"\\])*+"|'(?:\\.|[^'\\])*+'|`(?:\\.|[^`\\])*+`|\\["'`]|[\w\x80-\xff]+|\S""", re.DOTALL
 )
 _QUOTE_CHARACTERS_MAX = 60
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 
 # A tag, an escape such as `\n`, the prefix of a continued string, or any other character that is not part of a word.
-_GAP = re.compile(r"""(?:</?[a-z][^<>]{0,300}>|\{%[^%\n]{0,100}%\}|\\[nrt]|\b[frb]["']|\W|(?!))++""")
+_GAP = re.compile(r"""(?:</?[a-z][^<>]{0,300}>|\{%[^%\n]{0,100}%\}|\\[nrt]|\b[frb]["']|\W)++""")
 _PUNCTUATION = re.compile(r"\W++")
 _ENTITY = re.compile(r"&#?\w{2,8};")
 _QUOTED = re.compile(r"""\s*["'`“‘][^"`”]*["'`”’]\s*""")

@@ -27,7 +27,7 @@ _NODE_IMPORT = re.compile(
     re.MULTILINE,
 )
 # A block that handles a failed import. It ends where its indentation does.
-_BLOCK_BODY = r".*\n(?:\1[ \t].*\n|[ \t]*\n|(?!))*+"
+_BLOCK_BODY = r".*\n(?:\1[ \t].*\n|[ \t]*\n)*+"
 _OPTIONAL_BLOCK = re.compile(
     rf"^([ \t]*)(?:try:{_BLOCK_BODY}\1except(?::|.*(?:ImportError|ModuleNotFoundError|Exception))"
     rf"|(?:try ?\{{|with [\w.]*suppress\(){_BLOCK_BODY})",

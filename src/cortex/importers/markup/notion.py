@@ -23,7 +23,7 @@ UNTITLED = "Untitled"
 _DATABASE_BYTES_MAX = 64 << 20
 _ID_SUFFIX = re.compile(r"(?:^| )(?:[0-9a-f]{32}(?:_all)?|[0-9a-f]{4}-[0-9a-f]{4})$")
 # Matches `[Page](Page%20ID.md)`, and `Page (Page%20ID.md)` in a property. A page's name may have parentheses.
-_LINK = re.compile(r"(?:(!?)\[([^\[\]\n]{0,500}+)\]| )\(((?:[^\s()]|\([^\s()]{0,200}+\)|(?!)){32,4000}+)\)")
+_LINK = re.compile(r"(?:(!?)\[([^\[\]\n]{0,500}+)\]| )\(((?:[^\s()]|\([^\s()]{0,200}+\)){32,4000}+)\)")
 _OWN_TARGET = re.compile(r"(?:https://(?:www\.|app\.)?notion\.(?:so|com)/|(?!\w++://)).*[0-9a-f]{32}")
 _TAGS = re.compile(r"Tags: (.+)")
 

@@ -13,7 +13,7 @@ from cortex.importers.notes.sections import SectionDetails
 _OPEN_STATES = ("TODO", "NEXT", "DOING", "STARTED", "WAIT", "WAITING", "HOLD", "NOW", "LATER")
 _CLOSED_STATES = ("DONE", "CANCELED", "CANCELLED")
 _HEADLINE = re.compile(r"(\*++)(?:[ \t]++(.*))?")
-_TAGS = re.compile(r":(?:[\w@#%-]++:|(?!))++")
+_TAGS = re.compile(r":(?:[\w@#%-]++:)++")
 _COOKIE = re.compile(r"\[(?:#\w|\d*+/\d*+|\d*+%)\]")
 _KEYWORD = re.compile(r"\s*+#\+([\w-]++)(?:\[[^\]]*+\])?:\s*+(.*)")
 _BLOCK = re.compile(r"\s*+#\+begin(?:_(\w++)|:)[ \t]*+(\S*+)", re.IGNORECASE)

@@ -31,7 +31,7 @@ _MARKUP = compile_lazily(r"~~.*?~~|<(del|s)>.*?</\1>|<[^<>]*>|\]\([^()]*\)|\[ \]
 # Link text is ignored, because another record's title says nothing about this record's status.
 _LINK_TEXT = compile_lazily(r"(?<=\w )\[[^\[\]]*\](?=\()")
 _CLAUSE_END = compile_lazily(r"[,;(（，。→—–]|\. | - |->")
-_LEAD = r"[\W\d]*+(?:(?:this|the|adr|decision|record|it|is|was|has|been|now|later|then|but|and|fully|note:) |(?!))*+"
+_LEAD = r"[\W\d]*+(?:(?:this|the|adr|decision|record|it|is|was|has|been|now|later|then|but|and|fully|note:) )*+"
 _ACCEPTED = compile_lazily(rf"{_LEAD}(?:{words.ACCEPTED})")
 _ENDED = {
     status: (compile_lazily(rf"{_LEAD}(?:{spaced})\b"), compile_lazily(unspaced))

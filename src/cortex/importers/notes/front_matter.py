@@ -25,7 +25,7 @@ Value: TypeAlias = "str | bool | list[Value] | dict[str, Value]"
 _CLOSING = {"---": ("---", "..."), "+++": ("+++",), ";;;": (";;;",), "{": ("}",)}
 _OPENING = re.compile(r"(---|\+\+\+|;;;|\{)(?:yaml|toml|json)?")
 _PAIR = re.compile(r"""["']?(?P<name>[^\s#>*|\-\[{"'`<:][^:"]{0,63}?)["']? ?:(?:\s+(?P<given>.*))?""")
-_LIST_ENTRY = re.compile(r"""\s*+(?:"([^"]*+)"\s*+(?=,|$)|'([^']*+)'\s*+(?=,|$)|((?:\{[^{}]*+\}|[^,]|(?!))++))""")
+_LIST_ENTRY = re.compile(r"""\s*+(?:"([^"]*+)"\s*+(?=,|$)|'([^']*+)'\s*+(?=,|$)|((?:\{[^{}]*+\}|[^,])++))""")
 _WORD = re.compile(r"[^\W_]+")
 _ESCAPED_WORD = re.compile(r"\\\w+")
 _COMMENT = re.compile(r"(?:^|(?<=\s))#+ .*", re.MULTILINE)

@@ -125,5 +125,5 @@ def _split_rows(file: TextIO, separator: str) -> Iterator[TableRow | Skip]:
 def _split_typed_line(line: str, separator: str) -> list[str]:
     """Split a hand-written line that is not valid CSV: it has spaces or more text after a closing quote."""
     mark = re.escape(separator)
-    cells = re.findall(rf'(?: *+"((?:[^"]|""|(?!))*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
+    cells = re.findall(rf'(?: *+"((?:[^"]|"")*+)"[ \t]*?|([^{mark}]*+)){mark}', line + separator)
     return [plain or quoted.replace('""', '"') for quoted, plain in cells]

@@ -45,7 +45,7 @@ _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # Matches text that a spreadsheet would run as a formula, or convert to a number, date, boolean or error.
 _NOT_TEXT = re.compile(
     r"[\s\0'=+\-@＝＋－＠]|(?:true|false|#\S+)\s*\Z|(?=\D*\d)"
-    r"(?:[\W\d]|[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}|[etz]|(?!))++\Z",
+    r"(?:[\W\d]|[ap]m|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6}|[etz])++\Z",
     re.IGNORECASE,
 )
 # A spreadsheet that splits at semicolons ignores our quotes, so a formula could start in the middle of a cell.

@@ -7,9 +7,9 @@ MESSAGE_LISTS = ("messages", "conversations", "conversation", "history", "turns"
 SPEAKERS = ("speaker", "role", "from", "sender", "author")
 UTTERANCES = ("content", "text", "value", "parts", "message")
 
-_START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.|(?!))*+"\s*(?:,|\]\s*$)))')
+_START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.)*+"\s*(?:,|\]\s*$)))')
 # The closing quote is optional. Otherwise an unclosed string would be rescanned from every quote inside it.
-_TOKEN = re.compile(r'"(?:[^"\\\n]|\\.|(?!))*+"?|[{}\[\]:]')
+_TOKEN = re.compile(r'"(?:[^"\\\n]|\\.)*+"?|[{}\[\]:]')
 
 
 class JsonKeys(NamedTuple):

@@ -22,7 +22,7 @@ PROGRAM_FOLDERS = frozenset({"node_modules", "site-packages", "venv", "__pycache
 LOGSEQ_COPIES = ("bak", "version-files", ".recycle")
 
 _TEMPLATE_FOLDER = re.compile(r"(?i)[\W\d_]*templates?")
-_RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn]|(?!))*+template(?:-(?:bare|minimal|full))*\.\w+|templates?")
+_RECORD_TEMPLATE = re.compile(r"(?i)(?:adr|[\W0_xn])*+template(?:-(?:bare|minimal|full))*\.\w+|templates?")
 # A note named `License.md` may be about any license, so Markdown counts only with a name in capitals.
 _LICENSE = re.compile(
     r"(?:(?:MIT-|UN)?LICEN[CS]E(?:[-_.](?i:mit|apache|bsd|[al]?gpl|mpl|cc)[\w.-]*)?|COPYING(?:\.LESSER)?)\.(?:txt|md|rst|html)"

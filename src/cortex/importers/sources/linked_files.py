@@ -29,7 +29,7 @@ from cortex.settings.project_detection import resolve_path
 # A row is compared with this much of a page's text, and with this many pages.
 _PAGE_HEAD_CHARS = 16_000
 _COMPARED_PAGES_MAX = 200
-_HTML_ROW = re.compile(r"<tr\b(?:[^<]++|<(?!/?tr\b)|(?!))*+</tr>")
+_HTML_ROW = re.compile(r"<tr\b(?:[^<]++|<(?!/?tr\b))*+</tr>")
 _TITLE_LINK = re.compile(r'class="cell-title"[^<>]*+>\s*+<a href="[^"]*?([0-9a-f]{32})\.html"')
 
 

@@ -1,7 +1,6 @@
 """Reading of a transcript's JSON objects in bounded memory, however long the file, a line or a string is."""
 
 import os
-import sys
 from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
@@ -67,10 +66,7 @@ def read_window(path: Path, start: int, size: int, *, backwards: bool = False) -
 
 def _read_compressed(path: Path, whole_line_bytes: int) -> Iterator[LineRecord]:
     # Few transcripts are compressed.
-    if sys.version_info >= (3, 14):
-        from compression import zstd
-    else:
-        from backports import zstd
+    from compression import zstd
 
     try:
         with zstd.open(path, "rb") as file:

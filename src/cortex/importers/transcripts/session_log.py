@@ -44,10 +44,10 @@ HOOK_TEXT_CHARS = 16 << 10
 _COMMIT = re.compile(r"^\[[^\]\n]{1,200} ([0-9a-f]{7,40})\] (.{1,500})$", re.MULTILINE)
 _COMMITTING = re.compile("commit|cherry-pick|revert")
 _ONLY_COMMITTING = re.compile(
-    r"(?:\s*(?:cd|git (?:-C \S+ )?(?:add|rm|mv|commit|cherry-pick|revert|push))\b(?:>&|[^;&|\n]|(?!))*+"
-    r"(?:\| *(?:tail|head)(?: -[\w=-]+| \d+|(?!))*+ *)?(?:[;&|\n]++|\Z)|(?!))++\Z"
+    r"(?:\s*(?:cd|git (?:-C \S+ )?(?:add|rm|mv|commit|cherry-pick|revert|push))\b(?:>&|[^;&|\n])*+"
+    r"(?:\| *(?:tail|head)(?: -[\w=-]+| \d+)*+ *)?(?:[;&|\n]++|\Z))++\Z"
 )
-_COMMITS = re.compile(r"\bgit (?:-C \S+ )?(commit|cherry-pick|revert)\b((?:>&|[^;&|\n]|(?!))*+)")
+_COMMITS = re.compile(r"\bgit (?:-C \S+ )?(commit|cherry-pick|revert)\b((?:>&|[^;&|\n])*+)")
 _QUIET_COMMIT = re.compile(
     r"(?:^|&& |; )git commit(?=(?: -[\w-]+){0,4} (?:-[a-z]*q|--quiet))(?: -[\w-]+){0,4} -[a-z]*m"
     r""" (["'])(?:\$\(cat <<'?\w+'?\n)?((?:(?!\1).){1,500})"""

@@ -5,7 +5,7 @@ import re
 MENTIONS_MAX = 12
 _SEARCHED_CHARS_MAX = 4_000
 
-_NAME = re.compile(r"(?<![\w./:@-])(`?)(\w++(?:(?:::|[./:-])\w++|(?!))*+)(\((?!s\))|`)?")
+_NAME = re.compile(r"(?<![\w./:@-])(`?)(\w++(?:(?:::|[./:-])\w++)*+)(\((?!s\))|`)?")
 _CODE_SPELLING = re.compile(r"_|[a-z][A-Z]|\w\w(?:\.|::)[^\W\d]\w|\.\w+:[^\W\d]")
 _PATH_SPELLING = re.compile(r"\w/|/\w|\w\.[^\W\d]\w|\w\w\.[^\W\d]|^\.[^\W\d]")
 _LINE_SUFFIX = re.compile(r"(?::|#L)\d[\dL:-]*$")

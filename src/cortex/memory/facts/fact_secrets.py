@@ -12,11 +12,11 @@ from cortex.memory.facts import application_data
 _IDENTIFIER_FIELDS = frozenset({"thread", "key", "tags"})
 # The type and thread of the turns in an adapter's session.
 _SESSION_TURN = ("message", "conversation")
-_STRING = r'"(?:[^"\\]|\\.|(?!))*+"'
+_STRING = r'"(?:[^"\\]|\\.)*+"'
 # A JSON member such as `user_id`, `fileIds` or `customer`, with a string or a list of strings.
 _ID_MEMBER = compile_lazily(
     r'(?<!\\)"(?:(?:[\w.-]{0,64}[_.-])?(?i:id|uid|uuid|guid|sub|user|owner|customer|tenant)|\w{1,64}(?:Id|ID|Uid))s?"'
-    rf": ?(?:{_STRING}|\[(?:{_STRING},? ?|(?!))*+\])"
+    rf": ?(?:{_STRING}|\[(?:{_STRING},? ?)*+\])"
 )
 
 

@@ -39,7 +39,7 @@ _ADVERBIAL = re.compile(rf"\b(?:{'|'.join(_ANYWHERE)})\b|\b((?:{'|'.join(_CONDIT
 _OPENING = (
     rf"(?:\W|(?:oh|ok|okay|and|but|also|so|please|just|do|don't|not|{'|'.join(_BEFORE_VERB)}|(?:can|could|would) you"
     r"|you (?:should|must)|i(?: want| need| would like|'d like) you to|(?:make sure|be sure|remember) (?:to|you))\b"
-    r"|(?!))*+"
+    r")*+"
 )
 # A condition or a reason may come first: "If I ask for a hotel, always", "I am Irish, so always".
 _LEAD = r"(?:when|if|for|before|after) [^,]*,|.*?\b(?=(?:so|please) (?:always|never) )|"

@@ -50,7 +50,7 @@ def _read_rows(path: Path) -> Iterator[list[str]]:
         for line in lines:
             row += line
             if row.count(b'"') % 2 == 0:
-                yield [cell.replace('""', '"') for cell in re.findall(r'"((?:[^"]++|""|(?!))*+)"', row.decode())]
+                yield [cell.replace('""', '"') for cell in re.findall(r'"((?:[^"]++|"")*+)"', row.decode())]
                 row = b""
 
 

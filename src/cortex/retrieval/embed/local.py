@@ -11,7 +11,7 @@ os.environ["ORT_DISABLE_TELEMETRY"] = "1"
 import numpy as np
 import onnxruntime as ort  # type: ignore[import-untyped]
 from onnxruntime.capi import onnxruntime_pybind11_state as refusals  # type: ignore[import-untyped]
-from tokenizers import Tokenizer
+from tokenizers import Tokenizer, Truncation
 
 from cortex.base.system import machine
 from cortex.base.system.thread_pool import ThreadPool
@@ -90,9 +90,10 @@ def open_tokenizer(folder: Path, model: LocalModel) -> Callable[[str], list[int]
         unigram = UnigramTokenizer(path, model.tokens_max)
         return lambda text: unigram.encode(_clip_text(text, model))
     tokenizer = Tokenizer.from_file(str(path))
-    tokenizer.no_padding()
-    tokenizer.enable_truncation(model.tokens_max)
-    return lambda text: tokenizer.encode(_clip_text(text, model)).ids
+    tokenizer.padding = None
+    tokenizer.truncation = Truncation(model.tokens_max)
+    compiled = tokenizer.compile()
+    return lambda text: compiled.encode(_clip_text(text, model)).ids
 
 
 def _clip_text(text: str, model: LocalModel) -> str:

@@ -10,7 +10,7 @@ from cortex.code.syntax.decoding import decode_source
 
 JsonObject = dict[str, Any]
 
-_STRING = r'("(?:[^"\\]|\\.|(?!))*+"?)'
+_STRING = r'("(?:[^"\\]|\\.)*+"?)'
 _COMMENT = re.compile(_STRING + r"|//[^\n]*|/\*.*?(?:\*/|\Z)", re.DOTALL)
 _TRAILING_COMMA = re.compile(_STRING + r"|,(?=\s*[\]}])")
 

@@ -12,12 +12,12 @@ from cortex.code.languages.outlines.outline import OutlineEntry
 _NAME = rb"""(?: [\w$\x80-\xff]+ | "[^"\n]+" | `[^`\n]+` | \[[^\]\n]+\] )"""
 _TOKEN = re.compile(
     rb"""
-      (?P<comment> (?:--.*\n?|(?!))++ | /\* (?s:.*?) (?:\*/\n?|\Z) )
-    | ' (?: \\'(?=\w) | \\\\ | [^'] |(?!))*+ '? | "[^"\n]*"
+      (?P<comment> (?:--.*\n?)++ | /\* (?s:.*?) (?:\*/\n?|\Z) )
+    | ' (?: \\'(?=\w) | \\\\ | [^'] )*+ '? | "[^"\n]*"
     | \b (?:AS|DO) \s*+ (?P<quote>\$\w*\$) (?s:.*?) (?:(?P=quote)|\Z)
     | \b CREATE \s++ (?:[^\s;(]++\s++){0,6}?
       (?P<kind> TABLE|VIEW|INDEX|TRIGGER|FUNCTION|PROCEDURE|TYPE|SEQUENCE|SCHEMA|DOMAIN|POLICY ) \s++
-      (?:CONCURRENTLY\s+|(?!))?+ (?:IF\s+NOT\s+EXISTS\s+|(?!))?+ (?!ON\b) (?:%b\.)* (?P<name>%b)
+      (?:CONCURRENTLY\s+)?+ (?:IF\s+NOT\s+EXISTS\s+)?+ (?!ON\b) (?:%b\.)* (?P<name>%b)
     | \b END \s+ (?:IF|LOOP|WHILE|REPEAT) \b
     | \b (?P<open> BEGIN(?!\s+TRAN) | CASE ) \b
     | \b (?P<close> END(?:\s+CASE)? ) \b
