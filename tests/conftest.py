@@ -148,7 +148,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     mount = ["mount", "-t", "tmpfs", "-o", "size=1600k", "tmpfs", str(folder)]
     try:
         subprocess.run(mount, check=True, capture_output=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         skip_for_privilege("cannot mount a file system")
     yield folder
     subprocess.run(["umount", "--lazy", str(folder)], check=True)

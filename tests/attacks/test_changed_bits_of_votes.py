@@ -117,7 +117,7 @@ def not_held() -> Iterator[None]:
     """What no file can hold is no example."""
     try:
         yield
-    except (apsw.ConstraintError, apsw.MismatchError):
+    except apsw.ConstraintError, apsw.MismatchError:
         reject()
 
 
@@ -164,7 +164,7 @@ def test_emptied_column_is_found(small: Attacker, large: Attacker, place: tuple[
     at.sql.execute("SAVEPOINT changed")
     try:
         at.edit(f"UPDATE {table} SET {column} = NULL WHERE {column} IS NOT NULL")
-    except (apsw.ConstraintError, apsw.MismatchError):
+    except apsw.ConstraintError, apsw.MismatchError:
         return  # no file holds that
     else:
         assert not verify_without_state(at, thorough=True).ok

@@ -42,7 +42,7 @@ def test_edit_is_reversible(text: str, host: ClientProgram, hooks: bool) -> None
     )
     try:
         after = edit.put(text)
-    except (Invalid, Conflict):
+    except Invalid, Conflict:
         return  # something else stands in its place
 
     assert after != text

@@ -25,7 +25,7 @@ def injected_facts(memory: Memory) -> list[StoredFact]:
             given = [attempt] if field == "tags" else attempt
             try:
                 made.append(memory.call(StoreFact(content=f"{field} {number}", **{field: given})))
-            except (Invalid, TooLarge):
+            except Invalid, TooLarge:
                 continue  # refused is as good
     return made
 

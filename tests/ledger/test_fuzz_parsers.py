@@ -266,7 +266,7 @@ def both_of_leaf(line: bytes) -> tuple[bool, bool]:
         if fields["kind"] == "origin":
             checkpoint.parse_vkey(fields["subject"] or "")  # verify.py has no other place to take a key from
         ours = True
-    except (Invalid, TooLarge):
+    except Invalid, TooLarge:
         ours = False
     return ours, verify.parse_leaf(line) is not None
 

@@ -134,7 +134,7 @@ class CacheWorkload:
     def run_step(self) -> None:
         try:
             self.random.choice(self.steps)()
-        except (CortexError, IndexError):
+        except CortexError, IndexError:
             pass  # the target does not exist, or was already retracted, forgotten or renamed
 
     def ask(self, request: Any, compare: Callable[[Any, Any], None]) -> None:

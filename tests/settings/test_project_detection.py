@@ -446,7 +446,7 @@ def test_a_long_name_is_refused_with_the_limit(size: int) -> None:
 def test_name_normalization_is_idempotent(text: str) -> None:
     try:
         name = project_detection.check_name(text)
-    except (Invalid, TooLarge):
+    except Invalid, TooLarge:
         return
 
     assert name == project_detection.check_name(name)

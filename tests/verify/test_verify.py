@@ -879,7 +879,7 @@ def leaf_with_key(text: str) -> None:
 def accepts(parse: Callable[[str], object], raw: bytes) -> bool:
     try:
         parse(raw.decode())
-    except (CortexError, ValueError):
+    except CortexError, ValueError:
         return False
     return True
 
@@ -915,7 +915,7 @@ def test_mutated_bundle_never_crashes_or_verifies(tmp_path: Path, data: st.DataO
 def notes_of(raw: bytes) -> list[str] | None:
     try:
         return [json.loads(text)["note"] for text in raw.split(b"\n") if text]
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return None
 
 

@@ -49,7 +49,7 @@ _HINT = "copy it again, or use another backup; nothing was changed"
 def is_archive(path: Path) -> bool:
     try:
         return read_start(path, len(_FAMILY)) == _FAMILY
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

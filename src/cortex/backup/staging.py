@@ -130,7 +130,7 @@ class Staging:
         try:
             with self.connect(path) as reader:
                 backup.copy_pages(reader, snapshot)
-        except (Corrupt, Invalid, apsw.CorruptError, apsw.NotADBError):
+        except Corrupt, Invalid, apsw.CorruptError, apsw.NotADBError:
             if not path.is_file():
                 raise
             shutil.copy(path, snapshot)

@@ -158,5 +158,5 @@ def connect(address_file: "str | os.PathLike[str]") -> "Channel | None":
             return Client(address)
         # If the temporary folder was deleted, another user may have created one with the same name.
         return SocketChannel(address) if os.lstat(address).st_uid == os.geteuid() else None
-    except (FileNotFoundError, ConnectionError):
+    except FileNotFoundError, ConnectionError:
         return None

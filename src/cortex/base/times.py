@@ -88,7 +88,7 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
         if span is not None:
             return _render(span[0]), _render(span[1])
         fault = ""
-    except (Invalid, OverflowError, OSError):
+    except Invalid, OverflowError, OSError:
         fault = " (outside the years 1 to 9999)"
     except ValueError as error:
         fault = f" ({error})"
@@ -127,7 +127,7 @@ def format_local(stored: str, form: str = "%Y-%m-%d %H:%M:%S %z") -> str:
     """Format a stored time in the local zone. A time that the zone cannot represent stays as it is."""
     try:
         return parse(stored).astimezone().strftime(form)
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return stored
 
 
@@ -188,7 +188,7 @@ def parse(stored: str) -> datetime:
 def _render(moment: datetime) -> str:
     try:
         return moment.astimezone(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise Invalid(f"{moment.isoformat()} is outside the years 1 to 9999", f"use {type_hint}") from None
 
 
@@ -196,7 +196,7 @@ def add_seconds(stored: str, *, seconds: float) -> str:
     """Return the time `seconds` after a stored time, or LAST if that is out of range."""
     try:
         return _render(parse(stored) + timedelta(seconds=seconds))
-    except (Invalid, OverflowError):
+    except Invalid, OverflowError:
         return LAST
 
 

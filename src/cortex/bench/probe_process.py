@@ -37,7 +37,7 @@ def measure(task: Task, variables: Mapping[str, str] = MappingProxyType({})) -> 
             return Answer(failed=f"timed out after {task.seconds} s")
     try:
         return msgspec.json.decode(output, type=Answer)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return Answer(failed=read_last_error(task))
 
 

@@ -202,7 +202,7 @@ def follow_project(settings: Settings) -> str:
 
         try:
             in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
-        except (Unauthenticated, Unavailable):  # the command reports it, unless it needs no server
+        except Unauthenticated, Unavailable:  # the command reports it, unless it needs no server
             return location.name
         location = ProjectLocation(location.name, elsewhere=known_folders.prune_former_names(settings, entry, in_use))
     if location.notice is not None:

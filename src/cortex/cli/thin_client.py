@@ -84,7 +84,7 @@ def forward(argv: list[str]) -> bool:
     exchange = _Exchange(argv)
     try:
         response = exchange.run()
-    except (OSError, EOFError):  # a sandbox blocks the connection, or the process died or hangs
+    except OSError, EOFError:  # a sandbox blocks the connection, or the process died or hangs
         response = None
     finally:
         exchange.close()

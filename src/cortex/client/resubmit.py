@@ -54,7 +54,7 @@ async def _resubmit_ballot(local_signer: LocalSigner, stored: HeldReceipt, tally
             allow_secret=True,  # the vote's reason already passed the secret check
         )
         counted: CountedVote = await local_signer.call(ballot)
-    except (Unavailable, Corrupt, Internal):
+    except Unavailable, Corrupt, Internal:
         raise  # the other ballots would fail too
     except CortexError as error:
         was_recast = isinstance(error, IdConflict) and await _was_recast(local_signer, stored.receipt)

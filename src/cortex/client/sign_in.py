@@ -89,7 +89,7 @@ class SavedSignIn:
         with self._report_file_errors():
             try:
                 return _TOKENS_DECODER.decode(files.read_start(self._path, 2 * OAUTH_RESPONSE_BYTES_MAX))
-            except (FileNotFoundError, ValueError, msgspec.DecodeError):
+            except FileNotFoundError, ValueError, msgspec.DecodeError:
                 raise self._make_ended_error("its tokens are missing or damaged") from None
 
     def prepare_tokens(self) -> Tokens:
@@ -239,7 +239,7 @@ def _decode_tokens(response: HttpReply | HttpFailure) -> Tokens | None:
 def _decode_refusal(response: HttpReply) -> _Refusal:
     try:
         return msgspec.json.decode(response.body, type=_Refusal)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return _Refusal()
 
 

@@ -21,7 +21,7 @@ def decompress(data: bytes, base: bytes = b"") -> bytes | None:
         # value.
         decompressor = zstd.ZstdDecompressor(_make_prefix(base))
         content = decompressor.decompress(data)
-    except (zstd.ZstdError, TypeError):
+    except zstd.ZstdError, TypeError:
         return None
     return content if decompressor.eof and not decompressor.unused_data else None
 

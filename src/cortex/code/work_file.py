@@ -74,7 +74,7 @@ def read_record(db: Tx, workspace_id: str) -> WorkspaceRecord:
     try:
         (row,) = db.execute(f"SELECT {', '.join(_COLUMNS)} FROM workspace")
         return msgspec.convert(dict(zip(_COLUMNS, row, strict=True), id=workspace_id), WorkspaceRecord, strict=False)
-    except (ValueError, msgspec.ValidationError):
+    except ValueError, msgspec.ValidationError:
         raise Corrupt(f"{db.filename} has no valid workspace record", _RESTORE_HINT) from None
 
 

@@ -243,7 +243,7 @@ class Database:
                 return None
             try:
                 return lookup(self._watch)
-            except (apsw.Error, Unavailable):
+            except apsw.Error, Unavailable:
                 return None  # the caller falls back to a normal read, which reports the error
 
     def try_read_cached(self, lookup: Callable[..., T], *arguments: Hashable) -> T | None:
@@ -284,7 +284,7 @@ class Database:
             set_lock_wait(connection, SCRUB_WAIT_MS)
             try:
                 connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
-            except (apsw.BusyError, apsw.FullError, apsw.IOError):
+            except apsw.BusyError, apsw.FullError, apsw.IOError:
                 return False
         return True
 
@@ -321,7 +321,7 @@ class Database:
                 try:
                     if not clearer.run(lock_seconds=SCRUB_WAIT_MS / 1_000, retry_seconds=retry_seconds):
                         return False
-                except (apsw.BusyError, apsw.FullError, apsw.IOError):
+                except apsw.BusyError, apsw.FullError, apsw.IOError:
                     return False
             else:
                 self.rewrite()

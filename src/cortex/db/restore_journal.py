@@ -167,7 +167,7 @@ def finish_restore(database: Path | str) -> None:
 def _read_plan(path: Path) -> RestorePlan | None:
     try:
         content = path.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return msgspec.convert(json.loads(content), RestorePlan)
 

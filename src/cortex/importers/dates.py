@@ -49,7 +49,7 @@ def look_up_zone(name: str) -> tzinfo:
         if offset := _OFFSET.fullmatch(name):
             return timezone(int(f"{offset[1]}1") * timedelta(hours=int(offset[2]), minutes=int(offset[3] or 0)))
         return UTC if name.upper() in {"UTC", "Z"} else zoneinfo.ZoneInfo(name)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, ValueError, OSError:
         raise Invalid(f"unknown time zone {name[:40]!r}", "use a value such as Europe/Vienna, UTC or +01:00") from None
 
 
@@ -86,7 +86,7 @@ class DateReader:
                     "dates without an offset are read in local time; use --timezone for another zone"
                 )
             return times.to_stored(moment if moment.tzinfo else moment.replace(tzinfo=self._zone))
-        except (ValueError, OverflowError, OSError):
+        except ValueError, OverflowError, OSError:
             order = f" in the order {self._date_order}" if self._date_order else ""
             raise Invalid(f"{written[:40]!r} is not a date{order}") from None
 

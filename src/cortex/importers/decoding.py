@@ -63,7 +63,7 @@ def look_up_codec(name: str) -> str:
     try:
         codec = codecs.lookup(_ALIASES.get(name.lower().replace("_", "-"), name)).name
         b"text".decode(codec, MARK_BAD_BYTES)
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         raise Invalid(
             f"unknown encoding {name[:40]!r}", "use a value such as utf-8, utf-16, windows-1252, shift-jis or gbk"
         ) from None

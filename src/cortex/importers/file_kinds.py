@@ -114,7 +114,7 @@ def list_zip_members(path: Path) -> list[str] | None:
                 return None
             with zipfile.ZipFile(file) as archive:
                 return archive.namelist()
-    except (zipfile.BadZipFile, OSError, ValueError, NotImplementedError):
+    except zipfile.BadZipFile, OSError, ValueError, NotImplementedError:
         return None
 
 

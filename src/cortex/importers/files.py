@@ -20,7 +20,7 @@ def check_size(path: Path, bytes_max: int | None = None) -> int:
     """Return a file's size if it is within the limit. Reject pipes and devices, which may never end."""
     try:
         status = path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise NotFound(f"file {str(path)!r} does not exist", "check the path") from None
     except (OSError, ValueError) as error:
         raise Unavailable(f"cannot open {str(path)!r}: {error}", "check the path") from None
@@ -33,7 +33,7 @@ def is_missing(path: Path) -> bool:
     """Check whether the path is known not to exist. A path in an inaccessible folder does not count as missing."""
     try:
         path.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return True
     except OSError:
         return False

@@ -27,7 +27,7 @@ def read_own_scope(path: Path, project: str, root: Path | None) -> RuleScope:
     try:
         files.check_size(path)
         lines = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX).split("\n")
-    except (CortexError, OSError):
+    except CortexError, OSError:
         lines = [""]  # discovery reports the file when it reads it
     front = NoteProperties(front_matter.extract(lines, after_comments=True).properties).meta
     name = path.relative_to(root).as_posix() if root and path.is_relative_to(root) else f"/{path.as_posix()}"

@@ -25,7 +25,7 @@ def read_rules(path: Path) -> str:
         files.check_size(path)
         # A merge conflict is not refused here. The files that it imports would count as removed.
         return files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX)
-    except (CortexError, OSError):
+    except CortexError, OSError:
         return ""  # discovery reports the file when it reads it
 
 

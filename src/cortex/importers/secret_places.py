@@ -47,6 +47,6 @@ class SecretPlaces:
         """The file's text. It is empty for a file that has no lines to name, such as a database, or is too large."""
         try:
             text = files.read_text(self._path, _FILE_BYTES_MAX, self._encoding)
-        except (CortexError, OSError):
+        except CortexError, OSError:
             return ""
         return "" if "\0" in text else text

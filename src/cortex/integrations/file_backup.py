@@ -139,7 +139,7 @@ def _read(record: Path) -> _Record | None:
     """Decode a record. Return None if the file is missing or is something else, such as a backed-up JSON file."""
     try:
         return msgspec.json.decode(record.read_bytes(), type=_Record)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

@@ -63,7 +63,7 @@ def parse(text: str, form: Form = "commas") -> Json:
             extra = "comment" if strict.startswith("/", error.pos) else "trailing comma"
             fault, hint = f"this client cannot read a file with a {extra}", f"remove the {extra}"
         raise Invalid(f"line {error.lineno}, column {error.colno}: {fault}", hint) from None
-    except (RecursionError, ValueError):  # int() raises ValueError for thousands of digits
+    except RecursionError, ValueError:  # int() raises ValueError for thousands of digits
         raise Invalid(
             "the JSON is nested too deeply, or has a number with thousands of digits", "fix the file"
         ) from None
@@ -150,7 +150,7 @@ def detect_line_end(text: str) -> str:
 def _prepare_source(text: str) -> _Source:
     try:
         json.loads(text)
-    except (RecursionError, ValueError):
+    except RecursionError, ValueError:
         bare = _blank_out(_COMMENTS, text)
         return _Source(text, bare, _blank_out(_TRAILING, bare))
     return _Source(text, text, text)  # much faster for Claude Code's files, which may have megabytes

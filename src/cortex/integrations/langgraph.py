@@ -338,7 +338,7 @@ class _ItemStore(BaseStore):
         await self._connection.remove([fact for fact in earlier if not fact.valid_until or fact.valid_until > expiry])
         try:
             await self._connection.call(RetractFact(id=item.fact.id, if_revision=item.fact.revision))
-        except (Conflict, NotFound):
+        except Conflict, NotFound:
             return False
         return True
 

@@ -155,7 +155,7 @@ class CortexSession:
             try:
                 # Only one process can retract a fact, so only that process returns the item.
                 await self._connection.call(RetractFact(id=facts[0].id))
-            except (Conflict, NotFound):
+            except Conflict, NotFound:
                 continue
             await self._connection.remove(facts if self._connection.erase else facts[1:])
             return item

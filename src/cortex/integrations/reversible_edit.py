@@ -134,7 +134,7 @@ def _write(home: Path, change: FileChange, *, private: bool) -> None:
             file_backup.save_granted(home, target, change.granted)
         try:
             _replace(change, change.after, private=private)
-        except (CortexError, OSError):
+        except CortexError, OSError:
             if backup is None:
                 file_backup.delete(home, target)
             raise
@@ -235,7 +235,7 @@ def _try_lock(lock: Path) -> bool:
 def _read(target: Path) -> bytes | None:
     try:
         data = files.read_start(target, HOST_FILE_BYTES_MAX + 1)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise Unavailable(f"cannot read {target} ({error.strerror})", "check its permissions") from None

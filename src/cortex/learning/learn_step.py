@@ -88,7 +88,7 @@ def _find_first_shown(changes: ReplyChanges, sessions: Sequence[SessionDigest]) 
     """Return the time at which a hook or tool first showed each fact, by session id and fact id."""
     try:
         events = ActivityRecord.locate(changes.target.settings).read_events()
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         changes.report.notes.append("Cannot read the activity record, so no repeat counts as already shown.")
         return {}
     session_ids = {digest_session(session.id): session.id for session in sessions}

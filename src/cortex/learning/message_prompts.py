@@ -94,7 +94,7 @@ async def build_prompt(call: Run, asked: BuildLearningPrompt) -> LearningPrompt:
 async def apply_reply(call: Run, asked: ApplyLearningReply) -> LearningOutcome:
     try:
         ticket = _TICKET_DECODER.decode(base64.urlsafe_b64decode(asked.ticket))
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         raise Invalid("invalid ticket", "pass the `ticket` that came with the prompt") from None
     (items,) = (await asyncio.to_thread(parse_reply, asked.reply)).read_lists("facts")
     unread = await call(ListUnreadMessages())

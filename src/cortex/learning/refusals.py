@@ -140,7 +140,7 @@ class RefusalSearch:
         assert self.skip is not None, "only work that can skip is split after an unusable reply"
         try:
             parse_reply(await self.ask(prompts.write_test_request(work.task))).read_lists("facts", "repeats")
-        except (UnusableReply, ProviderError):
+        except UnusableReply, ProviderError:
             self._finish([key])  # the model is at fault, and not the item
             self.progress.limits[key] = 1  # the next run finds that out with small requests
             raise

@@ -113,7 +113,7 @@ def _split_at_object(text: str) -> tuple[str, dict[str, object], str]:
     try:
         fields, end = json.JSONDecoder(strict=False).raw_decode(rest)
         msgspec.json.encode(fields)  # rejects halves of surrogate pairs
-    except (ValueError, RecursionError, OverflowError):
+    except ValueError, RecursionError, OverflowError:
         fault = "is cut off" if text.count("{") > text.count("}") else "is not valid JSON"
         raise UnusableReply(f"the model's reply {fault}", _NOTHING_STORED) from None
     return text[: match.start()], fields, rest[end:]

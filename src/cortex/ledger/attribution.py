@@ -71,7 +71,7 @@ def append(tx: Tx, spans: Sequence[KeySpan], node_key: NodeKey) -> None:
     signer = node_key.load_signer(origin)
     try:
         size, hashed = _recognize_head(note, signer) or _read_head(tx)
-    except (Corrupt, Invalid):
+    except Corrupt, Invalid:
         # Allow the write, but break the chain for good, so that the new signature does not hide the tampering.
         size = 0
         hashed = "broken"

@@ -219,7 +219,7 @@ def decode_base64(text: str) -> bytes:
     """Decode base64. Raises Corrupt unless the text is the canonical encoding."""
     try:
         raw = base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         raise Corrupt(f"{ascii(text)[:80]} is not base64", _hint) from None
     if encode_base64(raw) != text:
         raise Corrupt(f"{ascii(text)[:80]} is not canonical base64", _hint)

@@ -117,7 +117,7 @@ def parse_leaf(line: bytes) -> Leaf:
         raise Invalid(f"the leaf is too large: {len(line)} bytes", f"the limit is {limits.BUNDLE_LINE_BYTES_MAX}")
     try:
         fields: Leaf = json.loads(line.decode())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise Invalid("the leaf is not valid JSON", _hint) from None
     if not isinstance(fields, dict) or fields.keys() != Leaf.__annotations__.keys():
         raise Invalid("the leaf has missing or unknown fields", _hint)

@@ -42,7 +42,7 @@ def read_message_or_batch(data: bytes) -> JSONRPCMessage | MessageBatch:
     jsonrpc.check(data)
     try:
         parts = msgspec.json.decode(data, type=list[msgspec.Raw])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         raise jsonrpc.NotAMessage(PARSE_ERROR, "the message is not valid JSON") from None
     if not 0 < len(parts) <= MCP_BATCH_MESSAGES_MAX:
         problem = f"the batch has {len(parts)} messages: send 1 to {MCP_BATCH_MESSAGES_MAX}"

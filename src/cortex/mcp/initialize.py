@@ -190,7 +190,7 @@ def read_request(line: bytes) -> Any:
         return None
     try:
         return json.loads(line.decode("utf-8"), parse_constant=_refuse)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

@@ -57,7 +57,7 @@ def check(data: bytes) -> None:
         return
     try:
         request_id = msgspec.json.decode(data, type=_Head).id
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         request_id = None
     problem = f"the message has more than {MCP_VALUES_MAX} values: send less at a time"
     raise NotAMessage(INVALID_REQUEST, problem, request_id)
@@ -115,7 +115,7 @@ def encode(message: Outgoing) -> bytes:
 def _explain_invalid(data: bytes) -> NotAMessage:
     try:
         document = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return NotAMessage(PARSE_ERROR, "the message is not valid JSON")
     request_id = document.get("id") if isinstance(document, dict) and "method" in document else None
     valid_id = request_id if isinstance(request_id, str) or type(request_id) is int else None

@@ -53,7 +53,7 @@ class ProjectTracker:
         """Return a value that changes if a git remote changes or the folder disappears. It runs for every call."""
         try:
             config = os.stat(self._git_config)  # noqa: PTH116
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return caller.project, folder, folder is not None and os.path.lexists(folder)
         return caller.project, folder, config.st_ino, config.st_mtime_ns, config.st_size
 

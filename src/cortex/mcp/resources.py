@@ -133,7 +133,7 @@ async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -
             log = await (await session.app()).context.database.read(chain.find_active_log)
             return None if log is None else f"{log.origin} {log.size}".encode()
         response = await session.run(calling, request)
-    except (NotFound, Forbidden):
+    except NotFound, Forbidden:
         return None
     # Leave out the page's cursor, which contains a time.
     plain = structs.replace(response, next=None) if isinstance(response, FactPage) else response

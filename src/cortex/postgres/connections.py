@@ -251,7 +251,7 @@ def _parse_url(url: str) -> dict[str, Any]:
     address = url.partition("://")[2]
     try:
         options = conninfo_to_dict(f"postgresql://{address}")
-    except (psycopg.Error, UnicodeError):
+    except psycopg.Error, UnicodeError:
         options = None
     if options is not None and "\0" not in address and _UNAMBIGUOUS_ADDRESS.fullmatch(address):
         ports = str(options.get("port", ""))
@@ -280,6 +280,6 @@ def _list_refused_parameters(address: str) -> list[str]:
             break
         try:
             conninfo_to_dict(f"postgresql://?{parameter}")
-        except (psycopg.Error, UnicodeError):
+        except psycopg.Error, UnicodeError:
             names.append(f"`{name}`")
     return names

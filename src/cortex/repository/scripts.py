@@ -44,7 +44,7 @@ def list_scripts(path: str, content: bytes | None) -> set[str]:
 def _list_package_scripts(text: str) -> list[str]:
     try:
         package = msgspec.json.decode(text, type=dict)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return ["%"]
     scripts = package.get("scripts")
     return list(scripts) if isinstance(scripts, dict) else []

@@ -36,7 +36,7 @@ async def warm_cache(app: App) -> int:
         try:
             await app.call(_decode_request(text))
             ready += 1
-        except (CortexError, msgspec.DecodeError, KeyError):
+        except CortexError, msgspec.DecodeError, KeyError:
             pass  # no client is waiting, and the query may have been saved by another Cortex version
         # Give real requests priority.
         await asyncio.sleep(WARMING_PAUSE_SECONDS)

@@ -100,7 +100,7 @@ def find_node(database: Path) -> NodeAddress | None:
             if acquired:
                 return None  # the server that wrote it has exited
         return msgspec.json.decode(os.read(handle, NODE_FILE_BYTES_MAX), type=NodeAddress)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
     finally:
         os.close(handle)

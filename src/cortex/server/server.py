@@ -209,7 +209,7 @@ class AcceptingServer(MainServer):
                 break
             try:
                 connection, _ = listening.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError as error:  # for example, no file descriptor is left
                 logger.warning("cannot accept a connection: %s", error)

@@ -78,7 +78,7 @@ def read_connections(settings: Settings) -> list[Connection]:
         return []
     except OSError as error:
         raise Unavailable(f"cannot read {path} ({error.strerror})", "check the file's permissions") from None
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         # Treating the file as empty would silently keep a team's new facts on this machine.
         raise Corrupt(f"{path} is damaged", "delete it, then run `cortex connect` in each team project") from None
 

@@ -113,6 +113,6 @@ def format_rename(own: str, project: str) -> str:
 def _has_rename(root: Path, own: str, project: str) -> bool:
     try:
         content = files.read_start(root / REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return format_rename(own, project).casefold() in content.decode("utf-8", "replace").casefold()

@@ -22,7 +22,7 @@ def lacks_hook_consent(settings: Settings) -> bool:
     path = settings.home / CONFIG_FILE
     try:
         return parse_config(path.read_text(encoding="utf-8-sig"), path).get(CONSENT_KEY) != settings.embedder_url
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return True
 
 

@@ -100,7 +100,7 @@ def _read_backups(settings: Settings) -> dict[str, str | None]:
         return msgspec.json.decode(
             files.read_start(_locate_record(settings), _RECORD_BYTES_MAX), type=dict[str, str | None]
         )
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return {}
 
 
@@ -108,7 +108,7 @@ def _read_series(settings: Settings) -> _SeriesRecord:
     path = Path(f"{state_files.locate_shared_database(settings)}.backup.json")
     try:
         return msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=_SeriesRecord)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return _SeriesRecord(_LastBackup())
 
 

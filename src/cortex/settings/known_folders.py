@@ -159,7 +159,7 @@ def locate_record(settings: Settings) -> Path:
 def _decode(data: bytes) -> list[KnownFolder]:
     try:
         return msgspec.json.decode(data, type=list[KnownFolder])
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         return []
 
 

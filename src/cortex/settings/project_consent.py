@@ -174,7 +174,7 @@ def _list_consents(settings: Settings) -> list[ProjectConsent]:
     try:
         content = files.read_start(_locate_record(settings), CONSENTS_BYTES_MAX)
         return msgspec.json.decode(content, type=list[ProjectConsent])
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return []
 
 

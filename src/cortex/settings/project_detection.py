@@ -176,7 +176,7 @@ def find_subfolder(folder: Path) -> str:
     """Return a folder's path in its repository. It is empty at the root and outside repositories."""
     try:
         folder = resolve_path(make_absolute(folder))
-    except (OSError, CortexError):  # the working directory was deleted
+    except OSError, CortexError:  # the working directory was deleted
         return ""
     root = find_repository_root(folder, home=find_user_home() or Path("/"))
     path = "" if root is None else "/".join(folder.relative_to(root).parts)
@@ -369,19 +369,19 @@ def _read_text(file: Path, max_bytes: int) -> str | None:
 def resolve_path(path: Path) -> Path:
     try:
         return resolve_spelling(path)
-    except (OSError, ValueError):  # a NUL in the path, or a deleted working directory
+    except OSError, ValueError:  # a NUL in the path, or a deleted working directory
         return Path(os.sep) / path
 
 
 def _is_folder(path: Path) -> bool:
     try:
         return path.is_dir()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 
 def _is_file(path: Path) -> bool:
     try:
         return path.is_file()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False

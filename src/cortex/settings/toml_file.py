@@ -26,7 +26,7 @@ def read(file: Path, max_bytes: int) -> str:
             )
         with file.open("rb") as stream:
             data = stream.read(max_bytes + 1)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     except OSError as error:
         raise Unavailable(f"cannot read {file}: {error.strerror}", "make it readable or remove it") from None

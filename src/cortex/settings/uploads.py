@@ -57,7 +57,7 @@ def read_uploads(settings: Settings) -> dict[str, ServerUploads]:
         return {}
     except OSError as error:
         raise Unavailable(f"cannot read {path} ({error.strerror})", "check the file's permissions") from None
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise Corrupt(f"{path} is damaged", "delete it, then run `cortex connect` in each team project") from None
 
 

@@ -36,7 +36,7 @@ def find_forged(tx: Tx, origin: str, after: int, vkey_at: Callable[[int], str | 
     for number, note, first, last, root in rows:
         try:
             signed = notes.verify_text(note, [vkey_at(last) or ""])
-        except (Corrupt, Invalid):
+        except Corrupt, Invalid:
             signed = None
         if signed != _format_body(origin, first, last, root):
             yield number

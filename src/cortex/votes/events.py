@@ -271,6 +271,6 @@ def is_valid_signature(public: bytes, payload: bytes, signature: bytes) -> bool:
         return False
     try:
         crypto_sign_open(signature + payload, public)
-    except (CryptoError, ValueError):
+    except CryptoError, ValueError:
         return False
     return True

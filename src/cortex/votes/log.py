@@ -196,7 +196,7 @@ def encode_row_event(row: tuple[Any, ...], origin: str) -> bytes:
         elif any(part is not None for part in (fact, agent, vote, weight, key, author, digest, reason, at)):
             raise Corrupt(f"leaf {number - 1} is of kind {kind}, but has values in the columns of a vote", _RESTORE)
         return bytes(event.encode())
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         raise _make_type_error(number) from None
 
 
@@ -209,7 +209,7 @@ def encode_row(row: tuple[Any, ...], origin: str) -> bytes:
     event = encode_row_event(row, origin)
     try:
         return encode_leaf(event, number - 1, kind, prev, signature, ts, weight, v)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         raise _make_type_error(number) from None
 
 

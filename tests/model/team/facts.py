@@ -183,7 +183,7 @@ def move(world: TeamWorld, at: str, recent: int, project: str) -> None:
     fact_id = find_id(world, note, database)
     try:
         fact = _call_by_id(world, note, database, lambda: world.memory.move_fact(fact_id, target.usual_name))
-    except (cortex.Invalid, cortex.NotFound):
+    except cortex.Invalid, cortex.NotFound:
         if person.find_server(target) is person.find_server(note.project):
             raise
         return

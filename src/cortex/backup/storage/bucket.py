@@ -161,7 +161,7 @@ def _translate_errors(failure: str) -> Iterator[None]:
     except S3Error as error:
         kind, hint = _ERRORS.get(error.code, (Unavailable, _CHECK_SERVER))
         raise kind(f"{failure}: the server returned {error.code!s:.60}", hint) from None
-    except (MinioException, SyntaxError):  # SyntaxError means malformed XML.
+    except MinioException, SyntaxError:  # SyntaxError means malformed XML.
         raise Unavailable(f"{failure}: the server did not send a valid S3 response", _CHECK_SERVER) from None
     except urllib3.exceptions.MaxRetryError as error:
         raise Unavailable(f"{failure}: {error.reason}", _CHECK_SERVER) from None

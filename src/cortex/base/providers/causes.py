@@ -179,7 +179,7 @@ def identify_cause(status: int | None, body: str) -> Cause:
     status = status or 400
     try:
         text = "\n".join(_list_error_texts(json.loads(body)))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         text = "" if body.lstrip().startswith("<") else body  # a proxy's page says nothing about the request
     for cause, wording, statuses in _WORDINGS:
         if status in {400, 422, *statuses} and re.search(wording, text[:_ERROR_CHARS], re.IGNORECASE | re.MULTILINE):

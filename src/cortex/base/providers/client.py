@@ -134,7 +134,7 @@ def _find_failure_status(response: HttpReply) -> int | None:
         return response.status
     try:
         error = msgspec.json.decode(response.body, type=_Envelope).error
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None  # the caller knows which form it expects
     match error:
         case {"code": int(status)} if 400 <= status < 600:

@@ -55,6 +55,6 @@ async def _send(
         return HttpFailure("large")
     except (httpx2.HTTPError, httpx2.InvalidURL, OSError) as error:
         return HttpFailure("unreachable", type(error).__name__, isinstance(error, _DROPS))
-    except (ValueError, ImportError):
+    except ValueError, ImportError:
         return HttpFailure("unreachable", "the proxy is not supported; SOCKS needs the package socksio")
     return HttpReply(response.status_code, content, http_post.read_retry_after(response.headers))

@@ -28,7 +28,7 @@ class FolderIdentity(NamedTuple):
 def identify_folder(folder: Path) -> FolderIdentity | None:
     try:
         status = folder.stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return FolderIdentity(status.st_ino, _read_creation_time_ns(folder, status))
 

@@ -35,7 +35,7 @@ def get_user_name() -> str:
 
     try:
         return getpass.getuser()
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return "unknown"  # containers may run under a user id that has no name
 
 

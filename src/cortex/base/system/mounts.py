@@ -58,7 +58,7 @@ def call_statx(path: Path | str, flags: int, mask: int) -> bytes | None:
         import ctypes  # some Python builds lack it
 
         statx = ctypes.CDLL(None).statx
-    except (ImportError, OSError, AttributeError):
+    except ImportError, OSError, AttributeError:
         return None
     result = ctypes.create_string_buffer(_STATX_BYTES)
     if statx(_AT_FDCWD, os.fsencode(path), flags, mask, result) != 0:

@@ -38,7 +38,7 @@ def is_same_file(one: str, other: str) -> bool:
     """Check whether two paths name one existing file, without following a link at their end."""
     try:
         return os.path.samestat(os.lstat(one), os.lstat(other))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
 
 

@@ -24,7 +24,7 @@ def read(path: Path, absent_hint: str) -> str:
     """Return the stripped text of a small file that only its owner may open. Raises NotFound or Unavailable."""
     try:
         handle = os.open(path, os.O_RDONLY | getattr(os, "O_NONBLOCK", 0))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise NotFound(f"{path} does not exist", absent_hint) from None
     except OSError as error:
         raise _make_read_error(path, error) from None
@@ -137,7 +137,7 @@ def open_private(path: Path, flags: int, absent_hint: str) -> int:
         if flags & os.O_CREAT:
             make_folder(path.parent)
         handle = os.open(path, flags, 0o600)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise NotFound(f"{path} does not exist", absent_hint) from None
     except OSError as error:
         raise Unavailable(f"cannot open {path} ({error.strerror})", "check who owns it") from None

@@ -31,7 +31,7 @@ def measure_needed_mb() -> float | None:
     try:
         fields = (_PROC / "self/status").read_bytes().split()
         mapped_mb = int(fields[fields.index(b"RssFile:") + 1]) / 1024
-    except (OSError, ValueError):  # other systems do not report it
+    except OSError, ValueError:  # other systems do not report it
         return resident_mb
     return resident_mb - max(0, mapped_mb - _MAPPED_NEEDED_MB)
 
@@ -69,7 +69,7 @@ else:
     def _measure_resident_bytes(pid: int) -> int | None:
         try:
             pages = int((_PROC / ("self" if pid == os.getpid() else str(pid)) / "statm").read_bytes().split()[1])
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return None if (_PROC / "self/statm").exists() else _ask_ps(pid)
         return pages * os.sysconf("SC_PAGE_SIZE")
 

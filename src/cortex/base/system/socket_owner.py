@@ -70,6 +70,6 @@ def _is_listed_by_lsof(client: Address, server: Address, user: int) -> bool:
     command = [program, "-nPw", "-Fn", "-a", f"-u{user}", f"-iTCP@{near}"]
     try:
         listed = subprocess.run(command, capture_output=True, timeout=_LSOF_SECONDS_MAX, check=False)  # noqa: S603
-    except (subprocess.TimeoutExpired, OSError):
+    except subprocess.TimeoutExpired, OSError:
         return False
     return f"n{near}->{far}" in os.fsdecode(listed.stdout).splitlines()

@@ -265,7 +265,7 @@ class _RuleReplay:
         weight: int | None = row[5]
         try:
             event = events.decode(row[1], logs.encode_row_event(row, self._origin))
-        except (Corrupt, Invalid):
+        except Corrupt, Invalid:
             return weight
         self._track_state(event)
         weights: list[int | None] = []
@@ -273,7 +273,7 @@ class _RuleReplay:
         try:
             with self.tx:
                 self._apply(log, Signed(event, ()), row[13], _make_weight_recorder(weights))
-        except (CortexError, OverflowError, ValueError):
+        except CortexError, OverflowError, ValueError:
             return weight
         return self._weights.get(row[0], weights[0])
 

@@ -76,7 +76,7 @@ def _read_date(value: Any) -> str | None:
         return None
     try:
         day = datetime(int(match[3]), MONTH_NUMBERS[match[2].lower()], int(match[1]), tzinfo=UTC)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
     return times.to_stored(day) if day < datetime.now(UTC) else None
 

@@ -176,5 +176,5 @@ def _read_date(intake: Intake, where: str, text: str) -> str:
     year, month, day, hour, minute = (int(part or 0) for part in match.groups())
     try:
         return times.to_stored(datetime(year, month, day, hour, minute).astimezone())
-    except (ValueError, OverflowError, OSError, Invalid):
+    except ValueError, OverflowError, OSError, Invalid:
         raise error from None

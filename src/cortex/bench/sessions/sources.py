@@ -81,7 +81,7 @@ def _list_checkpoints(clone: Path) -> list[RecordedSession]:
         end = start + sizes[description] + 1
         try:
             checkpoint = msgspec.json.decode(contents[start:end], type=_Checkpoint)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             continue  # Without a session id, the copy cannot be told from the session's other copies.
         read = partial(_run_git, clone, "cat-file", "blob", blob.decode())
         copy = RecordedSession(checkpoint.session_id, checkpoint.created_at, sizes[blob], read)

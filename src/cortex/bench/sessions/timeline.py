@@ -124,7 +124,7 @@ def _parse_line(raw: bytes) -> tuple[dict[str, Any], float] | None:
     try:
         line = json.loads(replace_lone_surrogates(raw).decode(errors="replace"))
         at = datetime.fromisoformat(line["timestamp"]).timestamp()
-    except (ValueError, KeyError, TypeError, RecursionError, OverflowError, OSError):
+    except ValueError, KeyError, TypeError, RecursionError, OverflowError, OSError:
         return None
     if line.get("isSidechain") or not isinstance(line.get("uuid"), str):
         return None

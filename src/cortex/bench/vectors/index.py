@@ -139,7 +139,7 @@ def _list_source_files(folder: Path, name: str) -> list[Path]:
 def _read_docstring_paragraphs(path: Path) -> Iterator[str]:
     try:
         tree = ast.parse(path.read_bytes())
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return  # Some files are templates, not valid Python.
     for node in ast.walk(tree):
         if isinstance(node, ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef):

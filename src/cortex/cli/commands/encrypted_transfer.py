@@ -43,7 +43,7 @@ def is_encrypted_source(source: str) -> bool:
         return True
     try:
         return any(path.glob("cortex-*.export")) and all(map(is_archive, filter(Path.is_file, path.glob("[!.]*"))))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False  # the plain import reports what is wrong with the path
 
 

@@ -191,7 +191,7 @@ def _is_existing_path(word: str) -> bool:
         return False
     try:
         return os.access(invocation.make_absolute(path), os.F_OK)
-    except (OSError, ValueError):  # the working directory was deleted, or the text cannot be a path
+    except OSError, ValueError:  # the working directory was deleted, or the text cannot be a path
         return False
 
 

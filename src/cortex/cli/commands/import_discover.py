@@ -271,7 +271,7 @@ def _describe_past_sessions(settings: Settings, project: str) -> list[str]:
                 if any(turns.count_kept(tx, project)):
                     return []
         files = past_sessions.find_past_sessions(settings, folder).files
-    except (CortexError, apsw.Error):
+    except CortexError, apsw.Error:
         return []  # the import does not depend on this, and `cortex doctor` reports the fault
     if not files:
         return []

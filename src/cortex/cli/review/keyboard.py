@@ -66,7 +66,7 @@ def edit_text(text: str) -> str | None:
         try:
             click.echo("\nEdit the text. Enter saves it, and Ctrl-C cancels.")
             return input("> ").strip() or None
-        except (EOFError, KeyboardInterrupt):
+        except EOFError, KeyboardInterrupt:
             return None
 
 

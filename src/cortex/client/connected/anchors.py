@@ -80,7 +80,7 @@ async def _read_olds(send: Run, new: NewFact, *, is_bulk: bool) -> Sequence[Fact
 async def _read_replaced(send: Run, names: list[str]) -> Sequence[Fact]:
     try:
         return [await send(ShowFact(id=name)) for name in names]
-    except (Conflict, NotFound):  # the write reports it
+    except Conflict, NotFound:  # the write reports it
         return []
 
 

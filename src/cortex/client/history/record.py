@@ -87,9 +87,9 @@ def read_history(folder: Path) -> ServerHistory:
     """Read a server's record. One that cannot be read raises the alarm, because it may have held one."""
     try:
         return msgspec.json.decode(files.read_start(folder / _RECORD, RECORD_BYTES_MAX), type=ServerHistory)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ServerHistory()
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return make_damaged_history(folder)
 
 

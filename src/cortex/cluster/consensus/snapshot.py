@@ -129,7 +129,7 @@ def _check_snapshot(source: Tx) -> OrderPosition:
         stored: Any = query_value(source, "SELECT json FROM position")
         if query_value(source, "PRAGMA quick_check") == "ok" and _read_entry_hash(source, log.size) == log.head:
             return msgspec.json.decode(stored, type=OrderPosition)
-    except (apsw.Error, msgspec.DecodeError):
+    except apsw.Error, msgspec.DecodeError:
         pass
     raise Corrupt("the snapshot of the vote ledger is incomplete or damaged", "try again, or use another member")
 

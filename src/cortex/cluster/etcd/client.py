@@ -77,7 +77,7 @@ class EtcdClient:
             reason = f"no response within {seconds:.1f} s"
         except OSError as error:
             reason = f"cannot be reached ({error.strerror or error})"
-        except (httptools.HttpParserError, httptools.HttpParserUpgrade, msgspec.DecodeError, UnicodeDecodeError):
+        except httptools.HttpParserError, httptools.HttpParserUpgrade, msgspec.DecodeError, UnicodeDecodeError:
             reason = "the server did not send a valid etcd response"
         if self._endpoints[0] is endpoint:
             self.close()

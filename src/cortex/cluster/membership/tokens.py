@@ -57,7 +57,7 @@ def parse_token(text: str) -> ParsedToken:
         issuer, secret, port, length = _HEAD.unpack_from(packed)
         if text.startswith(_PREFIX) and len(packed) == _HEAD.size + length:
             return ParsedToken(issuer.hex(), secret, packed[_HEAD.size :].decode("ascii"), port)
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         pass
     raise Invalid(f"the join token is malformed or incomplete (it must start with {_PREFIX})", _HINT)
 
@@ -92,5 +92,5 @@ def _read_issued_tokens(path: Path) -> dict[str, _IssuedToken]:
         return msgspec.json.decode(path.read_bytes(), type=dict[str, _IssuedToken])
     except FileNotFoundError:
         return {}
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         raise Unavailable(f"cannot read the member's {path.name}", f"delete it, then {_HINT}") from None

@@ -49,7 +49,7 @@ def _read_position(ctx: Context) -> tuple[str, int] | None:
     try:
         origin, size = json.loads(private_files.read(ctx.settings.hub_folder / _POSITION_FILE, ""))
         return str(origin), int(size)
-    except (CortexError, ValueError, TypeError):
+    except CortexError, ValueError, TypeError:
         return None  # Nothing was sent yet. If this check misses a fork, the hub detects it.
 
 

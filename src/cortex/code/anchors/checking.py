@@ -95,7 +95,7 @@ class AnchorChecker:
         """Find a moved symbol from its last committed version. `direct`, the fallback, uses the cited version."""
         try:
             last, is_deleted = trace_unit(self._reader, record)
-        except (NotFound, TooLarge, Unavailable):  # a shallow or partial clone lacks commits or their files
+        except NotFound, TooLarge, Unavailable:  # a shallow or partial clone lacks commits or their files
             return direct.find()
         if is_deleted:
             return direct.find(SCORE_AFTER_DELETION)

@@ -35,7 +35,7 @@ class CodeHasher:
             return None
         try:
             return hashlib.blake2b(msgspec.json.encode(self._read_shape(unit)), digest_size=8).hexdigest()
-        except (ParseError, RecursionError):
+        except ParseError, RecursionError:
             return None
 
     @cached_property

@@ -161,7 +161,7 @@ def _read_all(
             yield key, path, read(path)
         except TooLarge:
             yield key, path, None
-        except (ChangedMeanwhile, NotFound):
+        except ChangedMeanwhile, NotFound:
             continue
 
 

@@ -333,7 +333,7 @@ def _finalize(folder: Path, db: Tx, handle: int, mover: _Mover | None = None) ->
 def _load_move(journal: Path, db: Tx) -> JournaledMove | None:
     try:
         move = msgspec.json.decode(journal.read_bytes(), type=JournaledMove)
-    except (FileNotFoundError, msgspec.DecodeError):  # the move has finished in the meantime, or never began
+    except FileNotFoundError, msgspec.DecodeError:  # the move has finished in the meantime, or never began
         return None
     moved = msgspec.structs.replace(move, root=db.execute("SELECT root FROM workspace").get)
     for candidate in (move, moved):

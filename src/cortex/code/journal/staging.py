@@ -104,7 +104,7 @@ class StagedWrite(Struct, frozen=True, kw_only=True):
         for step in steps:
             try:
                 self._apply_step(step)
-            except (FileExistsError, FileNotFoundError):
+            except FileExistsError, FileNotFoundError:
                 raise make_sync_conflict(self.root, [step.change.path]) from None
         self._sync_folders()
         # If a file was edited after the check above, the edit is now in the staging folder, and `undo` restores it.
@@ -263,7 +263,7 @@ def _link_or_move(source: Path, target: Path) -> None:
     """Create a hard link, or move the file if hard links are unsupported. Never overwrite the target."""
     try:
         os.link(source, target, follow_symlinks=False)
-    except (OSError, NotImplementedError):  # some file systems have no hard links
+    except OSError, NotImplementedError:  # some file systems have no hard links
         if read_status(target):
             raise FileExistsError(target) from None
         source.rename(target)

@@ -54,7 +54,7 @@ def check_paths(changes: Sequence[PathChange]) -> None:
 def read_status(path: Path) -> os.stat_result | None:
     try:
         return path.lstat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

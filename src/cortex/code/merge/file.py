@@ -72,7 +72,7 @@ def merge_file(
             with limit_time(seconds_max):
                 merge = replace(_merge_texts(texts, results, path, package_names), text_format=text_format)
                 return _compare_with_git(replace(merge, warnings=merge.warnings + warnings), texts, by_git)
-        except (TimeoutError, ParseError):
+        except TimeoutError, ParseError:
             reason = f"the merge took more than {seconds_max:g} s"
         except RecursionError:
             reason = "the file is nested too deeply to be merged by syntax"

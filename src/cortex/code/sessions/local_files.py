@@ -107,7 +107,7 @@ def bring_local_files(local: LocalFiles, folder: Path, *, link: bool = False) ->
                 paths = environments.PathMap({local.source: folder})
                 environments.copy_environment(source, destination, paths, environments.clone_file)
                 cloned.append(path)
-        except (OSError, Unavailable):
+        except OSError, Unavailable:
             missing.append(path)
     # Hooks come after environments, since they may be inside one.
     notes += _copy_files(local.source, local.hooks, folder, "Copied git's hooks")

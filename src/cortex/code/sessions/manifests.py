@@ -353,7 +353,7 @@ def _read_setup_script(file: Path) -> list[str]:
                 if _SETUP_METADATA.fullmatch(str(name).lower()):
                     node.value = ast.Constant(None)
         return ast.unparse(module).splitlines()
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return read_file(file).splitlines()
 
 
@@ -498,7 +498,7 @@ def _parse(file: Path) -> dict[str, Any]:
     is_json = file.suffix == ".json" or file.name == "Pipfile.lock"
     try:
         document = json.loads(read_file(file)) if is_json else tomllib.loads(read_file(file))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return document if isinstance(document, dict) else {}
 
@@ -506,6 +506,6 @@ def _parse(file: Path) -> dict[str, Any]:
 def read_file(file: Path) -> str:
     try:
         content = files.read_start(file, CONTENT_BYTES_MAX)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ""
     return content.decode("utf-8-sig", "surrogateescape").replace("\r\n", "\n")

@@ -114,6 +114,6 @@ def _read_cookie(data: bytes) -> str | None:
 def _can_decode(data: bytes, encoding: str) -> bool:
     try:
         data.decode(encoding)
-    except (UnicodeError, LookupError):  # LookupError: a codec that does not produce text, such as zlib
+    except UnicodeError, LookupError:  # LookupError: a codec that does not produce text, such as zlib
         return False
     return True

@@ -78,7 +78,7 @@ class FolderOrigin:
     def _read(self) -> _Origin | None:
         try:
             return msgspec.json.decode(self._path.read_bytes(), type=_Origin)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return None
 
 

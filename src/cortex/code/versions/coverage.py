@@ -86,7 +86,7 @@ def _read_time(path: Path) -> str | None:
 def _read_period(folder: Path) -> _WatchPeriod | None:
     try:
         return msgspec.json.decode((folder / _WATCHED_NAME).read_bytes(), type=_WatchPeriod)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return None
 
 

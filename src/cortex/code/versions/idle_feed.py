@@ -61,5 +61,5 @@ class IdleFeed:
 def _read_watch_limit() -> int:
     try:
         return int(Path("/proc/sys/fs/inotify/max_user_watches").read_bytes())
-    except (OSError, ValueError):  # not Linux
+    except OSError, ValueError:  # not Linux
         return 0

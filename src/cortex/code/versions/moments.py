@@ -26,6 +26,6 @@ def _parse_iso(text: str) -> str:
             moment -= timedelta(days=moment > now)
         else:
             moment = datetime.fromisoformat(text).astimezone()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise Invalid(f"{text!r} is not a time", f"use a time of day (14:30), {times.ACCEPTED_FORMS}") from None
     return times.to_stored(moment)

@@ -184,7 +184,7 @@ class TreeStore:
             return not is_secret_file(path)
         try:
             content = tree.read(path)
-        except (TooLarge, NotFound):
+        except TooLarge, NotFound:
             return False
         if is_secret_file(path, content):
             return False

@@ -178,7 +178,7 @@ class WatchThreads:
 def _read_order(folder: Path) -> WatchOrder:
     try:
         return msgspec.json.decode((folder / _ORDER_FILE_NAME).read_bytes(), type=WatchOrder)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return WatchOrder()
 
 

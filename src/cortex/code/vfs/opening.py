@@ -207,7 +207,7 @@ def open_versions(ctx: JobContext, job: TreeJob[Any], path: str | None = None) -
     """Open the job's tree. If the job names no tree, an absolute `path` selects the worktree, even a removed one."""
     try:
         target = access.find_target(ctx, job)
-    except (Invalid, NotFound):
+    except Invalid, NotFound:
         if job.workspace or not (recorded := _find_recorded_target(ctx, [job.tree or path, ctx.caller.folder])):
             raise
         target = recorded._replace(tree_name=job.tree) if job.tree else recorded

@@ -61,7 +61,7 @@ class WorkerLauncher:
                 greeted = launch.await_greeting(
                     address, launch.limit_wait(self._files, check_cancelled, BORROW_SECONDS)
                 )
-            except (OSError, TimedOut):
+            except OSError, TimedOut:
                 continue
             if greeted and greeted[1].build == self._build:
                 yield greeted[0]

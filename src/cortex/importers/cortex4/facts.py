@@ -276,5 +276,5 @@ def _build_meta(row: _Row) -> dict[str, Any]:
 def _parse_json(written: str | None) -> object:
     try:
         return msgspec.json.decode((written or "").encode("utf-8", "surrogateescape"))
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         return None

@@ -225,5 +225,5 @@ def _uses_reftable(git_dir: Path) -> bool:
 def _read_text(path: Path, max_bytes: int = GIT_POINTER_BYTES_MAX) -> str:
     try:
         return os.fsdecode(files.read_start(path, max_bytes)).strip()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

@@ -162,7 +162,7 @@ def _read_list(path: Path) -> list[FollowedSource]:
         return msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=list[FollowedSource])
     except OSError:  # nothing is followed, or the list belongs to another user
         return []
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise Unavailable(
             f"the list of followed files is damaged: {path}", "delete it, and import the files again with --follow"
         ) from None
@@ -260,7 +260,7 @@ def read_record(path: Path, kind: type[T]) -> T | None:
     """Return None for a missing or damaged record. The next import writes it again."""
     try:
         return msgspec.msgpack.decode(path.read_bytes(), type=kind)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return None
 
 

@@ -68,7 +68,7 @@ def _add_marks(meta: Any, decided: FactDecisions | None, *, is_pinned: bool) -> 
         return meta
     try:
         stored = msgspec.json.decode(meta or "{}", type=dict[str, Any])
-    except (msgspec.DecodeError, TypeError, RecursionError):
+    except msgspec.DecodeError, TypeError, RecursionError:
         return meta  # the error is reported later, when the record is read
     return carried_decisions.add_to_meta(stored | {mark_entries.PIN_EXPORT_KEY: True} if is_pinned else stored, decided)
 

@@ -112,7 +112,7 @@ def parse_file(path: Path, options: ReadOptions) -> ExportedFile:
     match = _HEADER.search(text)
     try:
         header = msgspec.json.decode(match[1] if match else "", type=ExportHeader)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         raise Invalid(
             f"{str(path)!r} lacks the line `{_HEADER_START}…` of an exported file",
             "restore the line, or export again",

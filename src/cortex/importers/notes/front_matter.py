@@ -120,7 +120,7 @@ def _parse_table(text: str, *, braces: bool) -> dict[str, Value] | None:
         else:
             table = tomllib.loads(text, parse_float=str) if "=" in text else {}
         return {name: _to_value(value, 1) for name, value in table.items()}
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -190,7 +190,7 @@ def _parse_yaml(text: str) -> "Value | None":
     try:
         events = yaml.parse(f"value: {masked}", getattr(yaml, "CBaseLoader", yaml.BaseLoader))
         (table,) = _build_values(itertools.islice(events, 2, None), 0)
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         return None
     return table["value"] if isinstance(table, dict) and len(table) == 1 else None
 

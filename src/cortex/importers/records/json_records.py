@@ -51,7 +51,7 @@ def decode_cell(value: object) -> Any:
     if isinstance(value, str) and value.startswith(("[", "{")):
         try:
             return _decoder.decode(replace_lone_surrogates(value))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return value
     return value
 

@@ -94,7 +94,7 @@ def is_ignored_in(root: Path, path: Path) -> bool:
     for part in path.relative_to(root).parts:
         try:
             rules += read_ignore_files(folder)
-        except (CortexError, OSError):
+        except CortexError, OSError:
             return True
         folder /= part
         if is_ignored(folder, rules, is_folder=os.path.isdir(folder)):  # noqa: PTH112 - never raises

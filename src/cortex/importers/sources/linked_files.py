@@ -84,7 +84,7 @@ class LinkedFiles:
     def _read(self, source: SourceFile) -> list[str]:
         try:
             return read_lines(Path(self._copies.get(source.path, source.path)), self._options)
-        except (CortexError, OSError):
+        except CortexError, OSError:
             return []
 
     def _write(self, source: SourceFile, lines: Sequence[str]) -> None:

@@ -126,9 +126,9 @@ def _decode(data: bytes) -> list[Line]:
     try:
         try:
             return _DECODER.decode_lines(data)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             return _DECODER.decode_lines(replace_lone_surrogates(data.removeprefix(BOM).decode(errors="replace")))
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return []
 
 

@@ -45,7 +45,7 @@ def list_folder(folder: Path, pattern: str) -> list[Path]:
     """Return the entries of a folder whose names match. Raises OSError, unless the folder is missing."""
     try:
         names = os.listdir(folder)  # noqa: PTH208
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     return [folder / name for name in sorted(names) if pattern == "*" or fnmatch(name, pattern)]
 

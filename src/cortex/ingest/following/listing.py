@@ -173,7 +173,7 @@ def _find_modified(listed: list[ImportedDocument], naming: NamingContext) -> lis
         path = document_names.find_path(document.name, naming)
         try:
             seconds = path.stat().st_mtime if path is not None and path.is_file() else 0
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if path is not None and times.to_stored(datetime.fromtimestamp(seconds, UTC)) > document.changed_at:
             modified.append((document, path))

@@ -66,9 +66,9 @@ async def refresh_sources(
             is_complete = await _refresh_source(
                 access, source, deadline, is_for_hook=is_for_hook, is_synced=is_synced, replaces=replaces
             )
-        except (Forbidden, Unauthenticated):
+        except Forbidden, Unauthenticated:
             is_complete = source.kind == "team"  # the teammates who may write keep a server's team memory current
-        except (Unavailable, OSError):
+        except Unavailable, OSError:
             is_complete = False
         if not is_complete:
             left.append(source)
@@ -96,7 +96,7 @@ async def _refresh_source(
             run.replaces = replaces
             try:
                 await pkgutil.resolve_name(_IMPORTERS[latest.kind])(run)
-            except (Forbidden, Unauthenticated, Unavailable):
+            except Forbidden, Unauthenticated, Unavailable:
                 raise
             except Exception as error:  # noqa: BLE001  # one source must not stop every search; `doctor` reports it
                 if not isinstance(error, CortexError):

@@ -121,7 +121,7 @@ def _blame_file(source: SourceFile, root: Path, name: str, cut_off: set[str]) ->
         committed, origins = _parse_blame(_read_git(root, *_BLAME, source.commit, "--", name), cut_off)
         on_disk = _read_lines(source.original)
         imported = _read_lines(source.path)
-    except (Unavailable, OSError):
+    except Unavailable, OSError:
         return None
     origins = _carry_over(origins, committed, on_disk, _UNCOMMITTED)
     origins = _carry_over(origins, on_disk, imported, None)  # the copy lacks the private text

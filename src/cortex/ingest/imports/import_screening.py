@@ -64,7 +64,7 @@ class ScreenedTarget:
                 return source
             codec = decoding.find_encoding(path, self._request.encoding).codec
             text = files.read_text(path, limits.IMPORT_FILE_BYTES_MAX, codec)
-        except (CortexError, OSError):
+        except CortexError, OSError:
             return source  # the import stops at the same place, and reports why
         kept = privacy.remove_marked_text(text)
         if kept == text or exported.is_export(path):

@@ -70,7 +70,7 @@ async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingCon
 
     try:
         renames = (await call(ListProjects(renamed=True))).renames
-    except (Forbidden, Invalid, Unavailable):
+    except Forbidden, Invalid, Unavailable:
         return  # An older server lists no renames, and a private import must work while the server is down.
     former = {rename.old for rename in renames if rename.new == naming.project}
     for root, own in roots.items():

@@ -138,7 +138,7 @@ class AdapterConnection:
     async def _try_bulk_removal(self, ids: list[str]) -> bool:
         try:
             await self._remove((ForgetFacts if self.erase else RetractFacts)(ids=ids, yes=True))
-        except (Forbidden, NotFound):  # the API key lacks the scope `admin`, or one of the facts is gone
+        except Forbidden, NotFound:  # the API key lacks the scope `admin`, or one of the facts is gone
             return False
         return True
 

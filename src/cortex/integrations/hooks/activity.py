@@ -100,6 +100,6 @@ def list_ancestors() -> tuple[int, ...]:
             # The command name is in parentheses and may contain any character. The state and parent id follow.
             stat = Path(f"/proc/{ancestors[-1]}/stat").read_bytes()
             ancestors.append(int(stat.rpartition(b")")[2].split()[1]))
-        except (OSError, IndexError, ValueError):
+        except OSError, IndexError, ValueError:
             break
     return tuple(pid for pid in ancestors if pid > 1)

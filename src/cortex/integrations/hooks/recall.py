@@ -561,7 +561,7 @@ def _select_with_unsaved(files: HookFiles, event: Event, query: HookQuery, unsav
     files.close()
     try:
         changes = unsaved_notes.read_changes(files.settings, unsaved, event.host)
-    except (Corrupt, Invalid):  # The private database is damaged, which the selection reports.
+    except Corrupt, Invalid:  # The private database is damaged, which the selection reports.
         return _select(files, event, query)
     RUN.get().unsaved_ids.update(change.fact_id for change in changes.changed)
     found = _select(files, event, query) if has_memory(files.settings) else HookFacts(facts=[])

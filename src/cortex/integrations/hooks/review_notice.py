@@ -62,7 +62,7 @@ def _count_unshared(files: HookFiles, project: str) -> int:
 def _read_due(path: Path) -> float:
     try:
         return float(path.read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0.0
 
 
@@ -92,7 +92,7 @@ def _count_waiting(files: HookFiles, project: str) -> int:
 def _is_still_short(record: Path, revisions: int) -> bool:
     try:
         counted_at, count, earlier_revisions = map(int, record.read_bytes().split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     is_recent = abs(time.time() - counted_at) < RECOUNT_SECONDS
     return is_recent and 0 <= revisions - earlier_revisions < limits.REVIEW_MENTION_ITEMS - count

@@ -212,7 +212,7 @@ async def _retract_episode(home: Path, config: Settings, session: QueuedSession)
     try:
         async with _open_memory(config, Path(session.folder)) as memory:
             await memory.call(RetractFact(id=episode_id))
-    except (NotFound, Conflict):  # The user has removed it, so it must not be stored again.
+    except NotFound, Conflict:  # The user has removed it, so it must not be stored again.
         return
     with sessions.open_session_state(home, session.session) as state:
         state.episode = None

@@ -123,7 +123,7 @@ def takes_episode(config: Settings, fact_id: str | None) -> bool:
             if fact_id is None:
                 return private_record.keeps_episodes(tx)
             return query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is not None
-    except (apsw.Error, CortexError):  # the store reports it
+    except apsw.Error, CortexError:  # the store reports it
         return False
 
 

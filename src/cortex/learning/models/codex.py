@@ -111,7 +111,7 @@ class CodexModel(ClientModel):
             catalog = msgspec.json.decode(await self._query(scratch, "debug", "models", *disabled), type=_Catalog)
             listing = await self._query(scratch, "mcp", "list", "--json", *disabled)
             servers = msgspec.json.decode(listing, type=list[_Server])
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             raise self._make_tools_error() from None
         for model in catalog.models:
             model.update(_MODEL_WITHOUT_TOOLS)

@@ -105,7 +105,7 @@ class EndpointModel:
         try:
             completion = msgspec.json.decode(body, type=_Completion)
             choice = completion.choices[0]
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, IndexError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError, IndexError:
             raise self._label.make_error("bad_response", "not a chat completion") from None
         reply = choice.message or _Message()
         # Gemini adds its own reason to OpenAI's, as in "content_filter: PROHIBITED_CONTENT".

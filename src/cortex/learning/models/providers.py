@@ -187,7 +187,7 @@ def _read_config(path: Path) -> dict[str, Any]:
     try:
         text = files.read_start(path, CLIENT_CONFIG_BYTES_MAX).decode("utf-8-sig")
         return dict(tomllib.loads(text) if path.suffix == ".toml" else json.loads(text.strip() or "{}"))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
-    except (OSError, ValueError, TypeError, RecursionError):
+    except OSError, ValueError, TypeError, RecursionError:
         raise Unavailable(f"cannot determine the provider: {path} is unreadable or invalid", "fix that file") from None

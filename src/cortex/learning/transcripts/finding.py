@@ -77,7 +77,7 @@ class TranscriptSearch:
         """Return the folder of a group's sessions. Without a marker, only the group's name can tell."""
         try:
             return Path(os.fsdecode(files.read_start(marker, GIT_POINTER_BYTES_MAX)).strip())
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             if client not in self._folders_by_name:
                 name_folder = ADAPTERS[client].name_folder
                 self._folders_by_name[client] = {name_folder(one): one for one in self.project.possible_folders}

@@ -195,7 +195,7 @@ def _open_database(path: Path, *, may_begin: bool) -> apsw.Connection:
     except apsw.Error as error:
         connection.close()
         raise translate(error, str(path)) from None
-    except (Invalid, Unavailable):
+    except Invalid, Unavailable:
         connection.close()
         raise
     return connection

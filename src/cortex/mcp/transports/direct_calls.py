@@ -96,7 +96,7 @@ def read_message(line: bytes) -> Message | None:
     """Parse a line. Return None if it is invalid, or if the SDK's parser might read it differently."""
     try:
         message = _decode(line) if len(line) <= _LINE_BYTES_MAX else None
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return None
     return message if message and initialize.is_shallow(message.params) else None
 

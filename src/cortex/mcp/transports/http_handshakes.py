@@ -113,7 +113,7 @@ def _decode_id(name: str | None) -> _Handshake:
         raise Invalid("the request has no session id", f"send `initialize` first, then its {SESSION}")
     try:
         handshake = msgspec.msgpack.decode(base64.urlsafe_b64decode(name.strip()), type=_Handshake)
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise make_no_session_error(name) from None
     if handshake.version not in initialize.VERSIONS:
         raise make_no_session_error(name)

@@ -84,7 +84,7 @@ class HttpSession:
         self._waiting |= dict.fromkeys(request_ids, call)
         try:
             await self.channel.feed_batch(batch, send, incoming.join_session(self.incoming))
-        except (anyio.ClosedResourceError, anyio.BrokenResourceError):
+        except anyio.ClosedResourceError, anyio.BrokenResourceError:
             raise make_no_session_error(self.id) from None
         except BaseException:
             self._forget(request_ids)
@@ -103,7 +103,7 @@ class HttpSession:
         )
         try:
             await self.channel.feed(message, metadata)
-        except (anyio.ClosedResourceError, anyio.BrokenResourceError):
+        except anyio.ClosedResourceError, anyio.BrokenResourceError:
             raise make_no_session_error(self.id) from None
 
     def close(self) -> None:

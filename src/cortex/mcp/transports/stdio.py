@@ -42,7 +42,7 @@ def run(settings: Settings) -> int:
             write_all(outgoing, answer)
         with _keep_code_worker(settings):
             _serve(settings, lines, outgoing, first, answered=answer is not None)
-    except (KeyboardInterrupt, BrokenPipeError):
+    except KeyboardInterrupt, BrokenPipeError:
         pass  # an interrupt and a disconnected client both mean stop
     return 0
 

@@ -117,7 +117,7 @@ class Transport:
         except RuntimeError:
             work.close()
             return False
-        except (CancelledError, OSError):
+        except CancelledError, OSError:
             return False
         return True
 

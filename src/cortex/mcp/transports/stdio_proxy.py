@@ -271,7 +271,7 @@ def _try_connect(address: str, headers: Mapping[str, str], settings: Settings) -
             open_timeout=MCP_ATTACH_SECONDS,
             max_size=limits.MCP_LINE_BYTES_MAX,
         )
-    except (WebSocketException, OSError):
+    except WebSocketException, OSError:
         return None
 
 
@@ -279,7 +279,7 @@ def _split_batch(line: bytes) -> list[bytes]:
     """Return the messages of a batch, or else the line itself. After a hand-over, each is answered separately."""
     try:
         parts = _decode_batch(line)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return [line]
     return [bytes(part) for part in parts] if len(parts) <= limits.MCP_CALLS_MAX else [line]
 
@@ -287,7 +287,7 @@ def _split_batch(line: bytes) -> list[bytes]:
 def _read_head(message: bytes) -> _Head:
     try:
         return _decode(message)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return _Head()  # the receiver reports the invalid message
 
 

@@ -122,7 +122,7 @@ class WebSocketTransport:
                 # After an error such as a rate limit, only this message is rejected and the connection stays open.
                 refusal = batches.refuse_all(error, message)
                 await send({"type": "websocket.send", "text": jsonrpc.encode(refusal).decode()})
-            except (anyio.ClosedResourceError, anyio.BrokenResourceError):
+            except anyio.ClosedResourceError, anyio.BrokenResourceError:
                 return _GOING
         return None
 
@@ -182,6 +182,6 @@ class SseTransport:
                 message = batches.read_message_or_batch(await http_body.read(receive, body))
                 batches.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
                 await conversation.submit(message, incoming)
-        except (anyio.ClosedResourceError, anyio.BrokenResourceError):
+        except anyio.ClosedResourceError, anyio.BrokenResourceError:
             raise NotFound(f"the stream {name[:64]!r} has ended", "open a new stream") from None
         await http_body.answer(send, 202)

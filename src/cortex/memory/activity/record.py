@@ -79,7 +79,7 @@ class ActivityRecord:
         try:
             with self._lock(APPEND_WAIT_SECONDS):
                 self._write_line(event)
-        except (OSError, Unavailable):
+        except OSError, Unavailable:
             self.set_flag("gap", event.client)
 
     def extend(self, events: Iterable[RecordedEvent]) -> None:
@@ -304,7 +304,7 @@ def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
     for line in data.split(b"\n"):
         try:
             event = _decode(line)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             continue
         if times.is_stored(event.at):
             yield event

@@ -21,7 +21,7 @@ def list_shown(settings: Settings, agent: str, fact_ids: Iterable[str]) -> set[s
     wanted = set(fact_ids)
     try:
         segments = ActivityRecord.locate(settings).read_segments()
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         return wanted
     clients = _list_clients(segments, agent)
     return {
@@ -44,7 +44,7 @@ def has_complete_record(settings: Settings, agent: str, api_key: str | None = No
         gaps = record.read_flags("gap")
         remote = record.read_flags("remote")
         clients = _list_clients(record.read_segments(), agent) if off or gaps else set()
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         return False
     now = time.time()
     return not (

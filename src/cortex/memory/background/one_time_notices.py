@@ -16,7 +16,7 @@ def claim_notice(home: Path, notice: str) -> bool:
     path = home / _FILE
     try:
         known = path.read_text(encoding="utf-8").splitlines() if path.stat().st_size <= _BYTES_MAX else []
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         known = []
     line = " ".join(notice.split())
     if line in known:

@@ -202,7 +202,7 @@ def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, erasures: Erasures) -> tupl
     if entry.kind in {"fact", "revise"}:
         try:
             return _check_recorded(entry, erasures) or rule.check_entry(entry)
-        except (TypeError, AttributeError):
+        except TypeError, AttributeError:
             return "FACT_CHANGED", f"fact {entry.subject}: a field has the wrong type"
     if entry.kind == "retract":
         return rule.check_entry(entry)

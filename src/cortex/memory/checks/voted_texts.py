@@ -134,7 +134,7 @@ def _explain_unrecorded(tx: Tx, claim: _Claim) -> tuple[str, str]:
 def _matches_digest(salt: bytes, fields: list[Any], digest: bytes) -> bool:
     try:
         return hmac.compare_digest(compute_fact_digest(salt, fields), digest)
-    except (TypeError, AttributeError):
+    except TypeError, AttributeError:
         return False  # a field has the wrong type
 
 

@@ -32,7 +32,7 @@ def decode_collection(text: str) -> dict[str, object] | list[object] | None:
     """Decode an object or a list. Return None for any other text."""
     try:
         value = _decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict | list) else None
 

@@ -54,7 +54,7 @@ def _compare(is_ordered: Callable[[Any, Any], bool], operand: Any, value: Any) -
         return is_ordered(value, operand)
     try:
         return is_ordered(float(value), float(operand))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return False
 
 

@@ -147,7 +147,7 @@ def list_consents(home: Path) -> list[DailyConsent]:
     try:
         content = files.read_start(_locate_consents(home), DAILY_CONSENTS_BYTES_MAX)
         consents = msgspec.json.decode(content, type=list[DailyConsent])
-    except (FileNotFoundError, NotADirectoryError, ValueError, msgspec.DecodeError):
+    except FileNotFoundError, NotADirectoryError, ValueError, msgspec.DecodeError:
         return []
     except OSError as error:
         raise Unavailable(f"cannot read {_locate_consents(home)}: {error.strerror}", "fix or delete it") from None

@@ -35,8 +35,8 @@ def _is_damaged(settings: Settings) -> bool:
     try:
         with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             check_integrity(tx, str(settings.private_db))
-    except (Corrupt, Invalid, apsw.CorruptError, apsw.NotADBError, apsw.SQLError):
+    except Corrupt, Invalid, apsw.CorruptError, apsw.NotADBError, apsw.SQLError:
         return True
-    except (CortexError, apsw.Error):
+    except CortexError, apsw.Error:
         return False  # It is missing or locked.
     return False

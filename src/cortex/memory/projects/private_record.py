@@ -74,7 +74,7 @@ def read_record(settings: Settings) -> PrivateRecord | None:
     """Return the record, or None if it is missing or damaged."""
     try:
         return msgspec.json.decode(files.read_start(locate_record(settings), _RECORD_BYTES_MAX), type=PrivateRecord)
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return None
 
 

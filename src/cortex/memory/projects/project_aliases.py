@@ -85,7 +85,7 @@ def load_server_aliases(settings: Settings) -> dict[str, str]:
     try:
         content = files.read_start(_locate_copy(settings), ALIASES_BYTES_MAX)
         aliases = msgspec.json.decode(content, type=dict[str, str])
-    except (OSError, ValueError, msgspec.DecodeError):
+    except OSError, ValueError, msgspec.DecodeError:
         return {}
     return {old: new for old, new in aliases.items() if holds_projects(settings, old, new)}
 

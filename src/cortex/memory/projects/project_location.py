@@ -68,7 +68,7 @@ def locate_project(settings: Settings, folder: Path, tx: Tx | None = None) -> Pr
         with closing(connect_reader(settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as connection:
             connection.execute("BEGIN")
             return _locate(connection, settings, name, checkout)
-    except (CortexError, apsw.Error):
+    except CortexError, apsw.Error:
         return ProjectLocation(name)  # the caller opens the database next and reports the error
 
 
@@ -99,7 +99,7 @@ class RenameWatcher:
         try:
             with closing(connect_reader(self._settings.db, busy_timeout_ms=LOCATION_BUSY_MS)) as tx:
                 present = projects.follow_renames(tx, name)
-        except (CortexError, apsw.Error):
+        except CortexError, apsw.Error:
             return name  # the next call tries again
         self._seen = stamp
         # The rename may belong to another folder that had this name earlier.

@@ -93,7 +93,7 @@ def _has_valid_json(text: WireText) -> bool:
     try:
         encoding.check_text("a tag", "".join(_decode_tags(text.tags)))
         return text.meta is None or _fits_depth(_decode_meta(text.meta), limits.META_DEPTH_MAX)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
 
 

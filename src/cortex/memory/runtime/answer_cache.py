@@ -439,7 +439,7 @@ def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
     try:
         form = tuple[list[Any], str, str, int | None, kind]  # type: ignore[valid-type]
         versions, since, until, last, answer = msgspec.msgpack.decode(encoded, type=form)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return None
     return CachedResult(answer, tuple(versions), since, until, last)
 

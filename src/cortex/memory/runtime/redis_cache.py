@@ -186,7 +186,7 @@ class RedisCache:
                         )
                         if message is not None:
                             self._on_evict()
-            except (self._library.RedisError, OSError):
+            except self._library.RedisError, OSError:
                 await asyncio.sleep(limits.BREAKER_PAUSE_SECONDS)
 
 
@@ -200,5 +200,5 @@ def decrypt(encrypted: bytes, name: str, secret: bytes) -> bytes | None:
         return bindings.crypto_aead_xchacha20poly1305_ietf_decrypt(
             encrypted[_NONCE:], name.encode(), encrypted[:_NONCE], secret
         )
-    except (CryptoError, ValueError, TypeError):
+    except CryptoError, ValueError, TypeError:
         return None

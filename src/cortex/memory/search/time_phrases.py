@@ -85,7 +85,7 @@ def find_time_phrase(query: str, now: str) -> TimePhrase | None:
             if reading and not (_is_schedule(words, at, reading) or _is_bare_weekday(words, at, reading)):
                 return _make_phrase(query, tokens, words, at, reading)
             at = reading.end if reading else at + 1
-    except (ValueError, OverflowError, Invalid):
+    except ValueError, OverflowError, Invalid:
         return None  # a period outside the years 1 to 9999
     return None
 

@@ -109,7 +109,7 @@ def read_sessions(home: Path, *, with_expired: bool = False) -> list[RecentSessi
     """Return the sessions, the most recently prompted first. Raises OSError if the list exists but is unreadable."""
     try:
         sessions = msgspec.json.decode(locate_list(home).read_bytes(), type=list[RecentSession])
-    except (FileNotFoundError, NotADirectoryError, msgspec.DecodeError):  # A power loss may leave it empty.
+    except FileNotFoundError, NotADirectoryError, msgspec.DecodeError:  # A power loss may leave it empty.
         return []
     oldest = time.time() - RECENT_SECONDS
     return [session for session in sessions if with_expired or session.prompted_at > oldest]

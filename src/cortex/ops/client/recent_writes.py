@@ -83,7 +83,7 @@ def _write_file(path: Path, content: bytes, *, is_durable: bool) -> None:
 def read_write(folder: Path, fact_id: str) -> RecentWrite | None:
     try:
         return msgspec.json.decode(_locate_write(folder, fact_id).read_bytes(), type=RecentWrite)
-    except (FileNotFoundError, msgspec.DecodeError):  # another process is removing or writing it
+    except FileNotFoundError, msgspec.DecodeError:  # another process is removing or writing it
         return None
 
 

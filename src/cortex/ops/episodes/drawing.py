@@ -36,7 +36,7 @@ async def update_patterns(ctx: Context, project: str) -> None:
                 # A secret that was allowed in an episode is not copied into a pattern.
                 with suppress(Sensitive, TooLarge):
                     await (write.store if isinstance(change, write.StoreFact) else write.revise).run(ctx, change)
-        except (Conflict, NotFound):  # Another process changed a pattern concurrently.
+        except Conflict, NotFound:  # Another process changed a pattern concurrently.
             continue
         return
 

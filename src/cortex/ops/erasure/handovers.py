@@ -46,7 +46,7 @@ def clean_sessions(erasure: Erasure) -> None:
                 if is_selected(entry) or entry.project == erasure.deleted_project:
                     entry.withdraw()
                 forgotten_phrases.add_phrases(entry, phrases)
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         if erasure.stores.is_owner:
             outcome.files_left.append(recent_sessions.locate_list(settings.home))
 

@@ -32,7 +32,7 @@ def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -
                 left.append(path)
         except FileNotFoundError:
             continue
-        except (OSError, Unavailable):
+        except OSError, Unavailable:
             left.append(path)
     return left
 

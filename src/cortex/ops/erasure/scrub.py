@@ -160,7 +160,7 @@ def clear_activity(settings: Settings, fact_ids: Sequence[str]) -> bool:
     try:
         for record in list_records(settings):
             record.remove_facts(fact_ids)
-    except (OSError, Unavailable):
+    except OSError, Unavailable:
         return False
     return True
 

@@ -506,5 +506,5 @@ def _decode_cursor(cursor: str | None) -> _CursorState | None:
         if any(time is not None and times.to_stored(time) != time for time in _list_times(state)):
             raise ValueError("a time is not in canonical form")
         return state
-    except (msgspec.DecodeError, binascii.Error, ValueError, Invalid):
+    except msgspec.DecodeError, binascii.Error, ValueError, Invalid:
         raise Invalid(f"invalid cursor {cursor[:40]!r}", "pass the previous page's `next` value unchanged") from None

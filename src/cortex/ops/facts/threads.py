@@ -184,5 +184,5 @@ def _encode_cursor(position: object) -> str:
 def _decode_cursor(cursor: str, form: Any) -> Any:
     try:
         return msgspec.json.decode(base64.urlsafe_b64decode(cursor), type=form)
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         raise Invalid(f"invalid cursor {cursor[:40]!r}", "pass the previous page's `next` value unchanged") from None

@@ -117,5 +117,5 @@ def _read_record(path: Path) -> BackupRecord:
         return msgspec.json.decode(files.read_start(path, RECORD_BYTES_MAX), type=BackupRecord)
     except FileNotFoundError:
         return BackupRecord()
-    except (OSError, msgspec.DecodeError, UnicodeDecodeError):
+    except OSError, msgspec.DecodeError, UnicodeDecodeError:
         return BackupRecord(BackupStatus(error=f"{path} cannot be read"))

@@ -104,7 +104,7 @@ class ReviewedProjects:
 def is_proposal(meta: str | None) -> bool:
     try:
         return meta is not None and PROPOSAL_KEY in msgspec.json.decode(meta, type=dict[str, msgspec.Raw])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False  # The intake rejects it.
 
 

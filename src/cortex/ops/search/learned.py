@@ -38,7 +38,7 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
     for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
         try:
             selected = await server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
-        except (Invalid, NotFound):
+        except Invalid, NotFound:
             break
         named |= selected.hide_project(hidden).named
     return named
@@ -53,6 +53,6 @@ async def select_briefed(run: Run, project: str | None, fact_ids: list[str]) -> 
         request = SelectHookFacts(prompt="", project=project, named=fact_ids[start : start + NAMED_FACTS_MAX])
         try:
             briefed.update((await run(request)).named)
-        except (Invalid, NotFound):  # an older server briefs everyone with every fact
+        except Invalid, NotFound:  # an older server briefs everyone with every fact
             return set(fact_ids)
     return briefed

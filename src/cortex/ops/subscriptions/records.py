@@ -88,7 +88,7 @@ def read_record(path: Path) -> SubscriptionRecord | None:
         return None
     except OSError as error:
         raise Unavailable(f"cannot read {path} ({error.strerror})", "check the file's permissions") from None
-    except (ValueError, msgspec.DecodeError):
+    except ValueError, msgspec.DecodeError:
         raise Unavailable(f"{path} is damaged", "delete it, then run `cortex project subscribe` again") from None
 
 

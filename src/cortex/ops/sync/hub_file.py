@@ -30,7 +30,7 @@ def read_address(settings: Settings) -> HubAddress | None:
     try:
         address = msgspec.json.decode(private_files.read(settings.hub_file, hint), type=HubAddress)
         ca = address.ca and files.read_start(settings.hub_folder / address.ca, CA_BYTES_MAX).decode("ascii")
-    except (msgspec.DecodeError, UnicodeError, OSError, Invalid):
+    except msgspec.DecodeError, UnicodeError, OSError, Invalid:
         raise Unavailable(f"the files in {settings.hub_folder} are damaged", hint) from None
     return msgspec.structs.replace(address, ca=ca)
 

@@ -204,7 +204,7 @@ def _is_signed_by_this_node(ctx: Context, part: LogRange) -> bool:
 def _is_signed(part: LogRange, vkey: str) -> bool:
     try:
         return checkpoint.verify(part.note or "", [vkey], origin=part.origin).size == part.start + len(part.leaves)
-    except (Corrupt, Invalid):
+    except Corrupt, Invalid:
         return False
 
 

@@ -63,7 +63,7 @@ def read_page_header(path: Path) -> dict[str, Any]:
         with path.open("rb") as file:
             match = re.search(rb"^%b(.*\}) -->" % re.escape(_HEADER), file.read(1 << 16), re.MULTILINE)
         return msgspec.json.decode(b"{" + match[1], type=dict[str, Any]) if match else {}
-    except (OSError, ValueError, msgspec.DecodeError, RecursionError):  # the import reports an unreadable file
+    except OSError, ValueError, msgspec.DecodeError, RecursionError:  # the import reports an unreadable file
         return {}
 
 
@@ -71,7 +71,7 @@ def has_label(path: Path) -> bool:
     try:
         with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
             return _LABELLED.search(data) is not None
-    except (OSError, ValueError):  # unreadable or empty, which the import reports
+    except OSError, ValueError:  # unreadable or empty, which the import reports
         return False
 
 

@@ -204,7 +204,7 @@ def _decode_text(cell: Any) -> str:
 def _decode_json(cell: Any, kind: Any) -> Any:
     try:
         return msgspec.json.decode(cell, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError, TypeError:
         return None
 
 
@@ -231,7 +231,7 @@ def load_alarm_times(home: Path, database: Path, log: str) -> AlarmsGiven:
         return msgspec.json.decode(
             files.read_start(_get_alarm_path(home, database, log), limits.REMEMBERED_FILE_BYTES_MAX), type=AlarmsGiven
         )
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError, OSError:
         return AlarmsGiven()
 
 

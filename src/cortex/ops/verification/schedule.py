@@ -309,7 +309,7 @@ def claim(path: Path) -> Iterator[bool]:
     try:
         private_files.make_folder(path.parent)
         handle = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
-    except (OSError, CortexError):
+    except OSError, CortexError:
         # If locking is impossible, verifying twice is better than not verifying.
         yield True
         return

@@ -189,7 +189,7 @@ async def _resubmit_ballot(ctx: Context, stored: HeldReceipt, tally: ResubmitTal
         )
         request.check()
         counted = await ballots.cast.run(ctx, request)
-    except (Unavailable, Corrupt, Internal):
+    except Unavailable, Corrupt, Internal:
         raise  # these errors would affect every ballot
     except IdConflict as error:
         replaced = await ctx.database.read(lambda tx: _is_replaced(tx, stored.receipt))

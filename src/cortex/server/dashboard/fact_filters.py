@@ -175,5 +175,5 @@ def read_filters(request: PageRequest) -> FactFilters:
 def read_position(request: PageRequest) -> Any:
     try:
         return msgspec.json.decode(request.get_query_value("after") or "null")
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         raise Invalid("the URL does not identify a page of the list", "open Facts from the menu") from None

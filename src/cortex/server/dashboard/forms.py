@@ -39,7 +39,7 @@ def parse_meta(text: str | None) -> dict[str, Any] | None:
         return {key: value}
     try:
         return msgspec.json.decode(text, type=dict[str, Any])
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         raise Invalid("invalid filter on meta", 'enter kind=a, or a JSON object such as {"n": {"$gt": 3}}') from None
 
 

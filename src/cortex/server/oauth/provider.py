@@ -256,7 +256,7 @@ class IdentityProvider:
         document: Any = _decode(await self._send("GET", metadata.jwks_uri, deadline), Claims, "JWKS")
         try:
             keys = KeySet.import_key_set(document)
-        except (JoseError, KeyError, TypeError, ValueError):
+        except JoseError, KeyError, TypeError, ValueError:
             raise Unavailable("the identity provider publishes no usable signing keys") from None
         registry = JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
         expected.update(client_id=self._client_id, access_token=tokens.access_token)
@@ -273,7 +273,7 @@ class IdentityProvider:
             raise Forbidden(fault) from None
         except JoseError as error:
             raise outage(f"{_INVALID_JWT}: {error.error}") from None
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise outage(f"{_INVALID_JWT}: decode_error") from None
         if token.claims["iss"] != self._issuer:
             raise Forbidden(f"{_INVALID_JWT}: invalid_claim iss")
@@ -346,7 +346,7 @@ def _decode(response: httpx2.Response, kind: type[T], endpoint: str, *error_stat
         raise Unavailable(fault)
     try:
         return msgspec.json.decode(response.content, type=kind)
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         raise Unavailable(f"{fault} with an invalid body") from None
 
 

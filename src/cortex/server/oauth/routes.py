@@ -175,7 +175,7 @@ class OAuthSite:
 async def _register(grantor: Grantor, directory: ClientDirectory, request: Request) -> Response:
     try:
         metadata = msgspec.json.decode(await request.body(), type=dict)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         metadata = {}  # the SDK reports the fault
     server = AuthorizationServer(grantor, directory, names_method=bool(metadata.get("token_endpoint_auth_method")))
     return await RegistrationHandler(server, ClientRegistrationOptions(enabled=True)).handle(request)

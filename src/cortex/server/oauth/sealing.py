@@ -37,7 +37,7 @@ class Sealer:
         try:
             encrypted = base64.urlsafe_b64decode(f"{sealed}==")
             encoded = self._cipher.decrypt(encrypted, kind.__name__.encode())
-        except (ValueError, CryptoError):
+        except ValueError, CryptoError:
             return None
         return msgspec.msgpack.decode(encoded, type=kind) if _encode(encrypted) == sealed else None
 

@@ -75,7 +75,7 @@ class MetricsPart:
         try:
             async with asyncio.timeout(METRICS_READ_SECONDS):
                 entries, verified, pending, proposed = await self._app.context.database.read(_read_statistics)
-        except (CortexError, TimeoutError):
+        except CortexError, TimeoutError:
             metrics.LEDGER_ENTRIES.clear()
             metrics.EMBEDDING_PENDING.clear()
             metrics.PROPOSALS_WAITING.clear()

@@ -51,7 +51,7 @@ def _make_body_reader(operation: Operation) -> Reader:
         if not path_fields and not names_files:
             try:
                 return typed.decode(body)
-            except (msgspec.DecodeError, ValueError, RecursionError):
+            except msgspec.DecodeError, ValueError, RecursionError:
                 pass  # decoded again below for a better error message
         fields = _decode_object(body)
         _refuse_private_keys(operation, fields)

@@ -116,7 +116,7 @@ def _lock_byte(handle: int, offset: int, *, waits: bool) -> Iterator[bool]:
         try:
             fcntl.lockf(handle, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB), 1, offset)
             is_locked = True
-        except (BlockingIOError, PermissionError):
+        except BlockingIOError, PermissionError:
             is_locked = False
         try:
             yield is_locked

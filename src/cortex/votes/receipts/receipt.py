@@ -57,7 +57,7 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
     def is_of_its_leaf(self) -> bool:
         try:
             decoded = _leaves.decode(self.leaf)
-        except (msgspec.DecodeError, RecursionError):
+        except msgspec.DecodeError, RecursionError:
             return False
         return (decoded.event, decoded.idx) == (self.ballot, self.idx)
 

@@ -175,7 +175,7 @@ def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
             ).digest())  # fmt: skip
             if mirror != weight / UNIT:
                 return None
-    except (TypeError, AttributeError, Corrupt):
+    except TypeError, AttributeError, Corrupt:
         return None
     return hashes
 

@@ -68,7 +68,7 @@ def load_keys_at(tx: Tx, copy: Tx | None, origin: str, size: int) -> KeyHistory:
     for row in rows if since < size else ():
         try:
             apply_event(keys, events.decode(row[1], logs.encode_row_event(row, origin)))
-        except (Corrupt, Invalid):
+        except Corrupt, Invalid:
             continue  # a full verification reports faults in these leaves
     return keys
 

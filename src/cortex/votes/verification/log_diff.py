@@ -71,6 +71,6 @@ def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event 
         event = events.decode(kind, encoded)
         sigs = tuple(signature[at : at + SIGNATURE_BYTES] for at in range(0, len(signature), SIGNATURE_BYTES))
         events.verify(Signed(event, sigs), encoded)
-    except (Corrupt, Invalid, BadSignature):
+    except Corrupt, Invalid, BadSignature:
         return None
     return event if event.log == origin and key_validity.find_key_fault(keys, event) is None else None

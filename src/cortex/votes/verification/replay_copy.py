@@ -124,7 +124,7 @@ def _is_prefix(copy: Tx, tx: Tx, origin: str, size: int, root: bytes) -> bool:
     try:
         proof = merkle.build_consistency_proof(state.size, size, logs.open_log(tx).read_node)
         merkle.verify_consistency(state.size, size, proof, state.root, root)
-    except (Corrupt, Invalid):
+    except Corrupt, Invalid:
         return False
     return True
 

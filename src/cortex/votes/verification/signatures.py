@@ -87,7 +87,7 @@ def _check_row(state: _Pass, row: _Row) -> None:
         if kind != "vote" or event is not None:
             _check_event(state, number - 1, kind, encoded, signature)
             return
-    except (Corrupt, Invalid):
+    except Corrupt, Invalid:
         state.done.void.add(number - 1)
         return
     state.done.count += 1

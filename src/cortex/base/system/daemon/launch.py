@@ -48,7 +48,7 @@ def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
         while not connection.poll(POLL_SECONDS):
             check()
         return connection.recv_bytes()
-    except (EOFError, OSError):
+    except EOFError, OSError:
         return None
 
 

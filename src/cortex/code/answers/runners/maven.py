@@ -93,6 +93,6 @@ def _read_pom(files: ProjectFiles, folder: str) -> Element:
 
     try:
         pom: Element = fromstring(files.read_text(paths.join(folder, MANIFEST)))
-    except (ParseError, ValueError):
+    except ParseError, ValueError:
         return Element("project")
     return pom

@@ -163,5 +163,5 @@ def _read_json(view: IndexedTree, path: str) -> JsonObject:
 def _read_toml(view: IndexedTree, path: str) -> JsonObject:
     try:
         return tomllib.loads(_read_text(view, path))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}

@@ -22,7 +22,7 @@ def parse_configuration(data: bytes | None) -> JsonObject:
         return as_object(json.loads(text))
     try:
         return as_object(json.loads(_TRAILING_COMMA.sub(r"\1", _COMMENT.sub(r"\1", text))))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
 
 

@@ -41,7 +41,7 @@ def _parse(text: str) -> ast.expr | None:
     try:
         with warnings.catch_warnings(action="ignore"):
             return ast.parse(f"({text}\n)", mode="eval").body
-    except (SyntaxError, ValueError, MemoryError):
+    except SyntaxError, ValueError, MemoryError:
         return None
 
 

@@ -79,9 +79,7 @@ _SOFT_KEYWORD = re.compile(
 )
 _NOT_CODE = re.compile(rb"""%s|//.*|/\*(?s:.*?)(?:\*/|\Z)|"(?:\\.|[^"\n])*"?|'\\?.'""" % _DIRECTIVE, re.MULTILINE)
 # A function body, from its opening brace to a closing brace in the first column, if any. Labels may be unindented.
-_INDENTED_BODY = re.compile(
-    rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n)*+(\}(?!;))?"
-)
+_INDENTED_BODY = re.compile(rb"(?:(?<=\) )|(?<=const )|(?<=[\n)]))\{\r?\n(?:(?:[ \t\r#/].*|\w+:\r?|)\n)*+(\}(?!;))?")
 _MEMBER_HEADER = re.compile(rb"[ \t]++(?:\{|\w[^(\n]*\()")
 _EMPTY_DEFAULT = re.compile(rb"= \{\}(?=[,)])")
 _CLOSING_SPACE = re.compile(rb"(?<=[^\s{;,]) (?=\})")

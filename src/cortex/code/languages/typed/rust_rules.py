@@ -284,6 +284,6 @@ class RustRules(TypedRules):
 def _read_manifest(text: bytes) -> _Manifest:
     try:
         return msgspec.convert(tomllib.loads(text.decode(errors="replace")), _Manifest)
-    except (ValueError, RecursionError, msgspec.ValidationError):
+    except ValueError, RecursionError, msgspec.ValidationError:
         # The manifest may be mid-edit. Until it parses again, the crate is named after its folder.
         return _Manifest()

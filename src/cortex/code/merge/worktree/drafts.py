@@ -54,7 +54,7 @@ def read_available(tree: Tree, path: str | None) -> bytes | None:
     """Return a file's content, or None if the file is missing, too large or no longer stored."""
     try:
         return None if path is None else tree.read(path)
-    except (NotFound, TooLarge):
+    except NotFound, TooLarge:
         return None
 
 
