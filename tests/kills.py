@@ -13,9 +13,10 @@ from contextlib import closing
 from pathlib import Path
 from types import FrameType
 
+from msgspec import Struct
 from tests.repositories import Repository
 
-from cortex.code.jobs import Job, JobCaller, R
+from cortex.code.jobs import Job, JobCaller
 from cortex.code.worker.client import CodeClient
 
 _CALLS = {"rename", "replace", "link", "symlink", "unlink", "mkdir", "rmdir", "fsync", "write", "execute"}
@@ -63,7 +64,7 @@ def _count_steps(work: Callable[[], object], fatal_step: int | None, after: str)
     return steps
 
 
-def run_job(repository: Repository, job: Job[R]) -> R:
+def run_job[R: Struct](repository: Repository, job: Job[R]) -> R:
     """Run a job in this thread, as a newly started process would, and close everything again."""
     caller = JobCaller(actor="tester", project=repository.root.name, folder=str(repository.root), may_register=True)
     with closing(CodeClient(repository.home.settings)) as client:

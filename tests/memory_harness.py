@@ -8,7 +8,7 @@ from collections.abc import Coroutine, Sequence
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import apsw
 from msgspec import Struct
@@ -24,8 +24,6 @@ from cortex.memory.model import StoredFact
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
 from cortex.retrieval.embed.embedder import Embedder
-
-R = TypeVar("R", bound=Struct)
 
 START = "2026-03-02T09:00:00.000000Z"
 
@@ -94,13 +92,13 @@ class Memory:
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def call(self, request: Request[R], **caller: Any) -> R:
+    def call[R: Struct](self, request: Request[R], **caller: Any) -> R:
         """Run a request and return its response. `caller` overrides fields of the Caller."""
         base = self.app.context
         context = dataclasses.replace(base, caller=dataclasses.replace(base.caller, **caller)) if caller else None
         return self._runner.run(self.app.call(request, context=context))
 
-    def run(self, awaitable: Coroutine[Any, Any, R]) -> R:
+    def run[R: Struct](self, awaitable: Coroutine[Any, Any, R]) -> R:
         return self._runner.run(awaitable)
 
     def call_concurrently(self, requests: Sequence[Request[Any]]) -> list[Any]:
@@ -125,7 +123,7 @@ class Memory:
         connection.set_busy_timeout(10_000)
         return connection
 
-    def reopen(self) -> "Memory":
+    def reopen(self) -> Memory:
         """Open the same database again, as a second process would."""
         return Memory(self.path, self.home, self.clock, embedder=self.embedder, **self.options)
 

@@ -93,7 +93,7 @@ class PostgresServer:
         options = f"-h 127.0.0.1 -p {self.port} -k '' -c fsync=off"
         self.run("pg_ctl", "start", "-D", self.data, "-o", options, "-l", self.folder / "log")
 
-    def start_as_standby(self, primary: "PostgresServer") -> None:
+    def start_as_standby(self, primary: PostgresServer) -> None:
         """Copy `primary`, and make its commits wait for this server."""
         url = primary.make_url()
         self.run("pg_basebackup", "-d", url, "-D", self.data, "--write-recovery-conf", "--checkpoint=fast", "--no-sync")
@@ -102,7 +102,7 @@ class PostgresServer:
         run_sql(url, "SELECT pg_reload_conf()")
         wait_until(lambda: run_sql(url, "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
 
-    def follow(self, primary: "PostgresServer") -> None:
+    def follow(self, primary: PostgresServer) -> None:
         """Start a former primary as the standby of its successor, and wait until it has caught up."""
         url = primary.make_url()
         (self.data / "postgresql.auto.conf").write_text(f"primary_conninfo = '{url}'\n")

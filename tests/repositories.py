@@ -7,7 +7,7 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from msgspec import Struct
 
@@ -18,8 +18,6 @@ from cortex.code.ops.running import run_job
 from cortex.code.worker.launch import stop_workers
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.ops.operation import Request
-
-R = TypeVar("R", bound=Struct)
 
 _GIT = ("git", "-c", "user.name=Tester", "-c", "user.email=tester@example.org", "-c", "maintenance.auto=false")
 
@@ -47,7 +45,7 @@ class CodeHome:
     def __exit__(self, *error: object) -> None:
         self.close()
 
-    def ask(self, request: Request[R], **caller: Any) -> R:
+    def ask[R: Struct](self, request: Request[R], **caller: Any) -> R:
         """Run a request or a bare job, and return its result. `caller` overrides fields of the Caller."""
         context = dataclasses.replace(self.context, caller=dataclasses.replace(self.context.caller, **caller))
         return asyncio.run(App(context).call(request) if type(request) in BY_REQUEST else run_job(context, request))
@@ -91,13 +89,13 @@ class Repository:
         self.git("commit", "-q", "--allow-empty", "-m", message)
         return self
 
-    def add_worktree(self, name: str, folder: Path | None = None) -> "Repository":
+    def add_worktree(self, name: str, folder: Path | None = None) -> Repository:
         """Add a worktree on a new branch `name`, in `folder` or else next to this one."""
         folder = folder or self.root.parent / name
         self.git("worktree", "add", "-q", "-b", name, str(folder))
         return Repository(folder, self.home)
 
-    def ask(self, request: Request[R], **caller: Any) -> R:
+    def ask[R: Struct](self, request: Request[R], **caller: Any) -> R:
         """Run a request as a caller whose working directory is this folder."""
         return self.home.ask(request, **{"folder": self.root, "project": self.root.name, **caller})
 

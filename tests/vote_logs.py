@@ -124,7 +124,7 @@ class VotesLog:
 
     # Leaves.
 
-    def wait(self, **units: float) -> "VotesLog":
+    def wait(self, **units: float) -> VotesLog:
         self.at += timedelta(**units)
         return self
 
@@ -149,7 +149,7 @@ class VotesLog:
         self.link(len(self.rows) - 1)
         return row
 
-    def genesis(self, **policy: Any) -> "VotesLog":
+    def genesis(self, **policy: Any) -> VotesLog:
         full_policy = {**POLICY, **policy}
         self.put("genesis", [self.admin], key=public(key_of(self.admin)), policy=full_policy, vkey=self.vkey)
         return self
@@ -221,7 +221,7 @@ class VotesLog:
     def vkey(self) -> str:
         return vkey(key_of(self.log), self.origin)
 
-    def link(self, start: int = 0) -> "VotesLog":
+    def link(self, start: int = 0) -> VotesLog:
         """Recompute the links from leaf `start` on."""
         for index in range(start, len(self.rows)):
             previous_hash = (
@@ -236,12 +236,12 @@ class VotesLog:
         text = f"{self.origin}\n{size}\n{base64_of(tree_root(self.hashes[:size]))}\n"
         return sign_note(text, key_of(log or self.log), self.origin)
 
-    def seal(self, *sizes: int) -> "VotesLog":
+    def seal(self, *sizes: int) -> VotesLog:
         """Replace the checkpoints with ones of these sizes, or with one that covers all leaves."""
         self.notes = [self.note(size) for size in sizes or (len(self.rows),)]
         return self
 
-    def copy(self) -> "VotesLog":
+    def copy(self) -> VotesLog:
         return copy.deepcopy(self)
 
     # Export formats.

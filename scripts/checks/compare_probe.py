@@ -21,12 +21,12 @@ exit_process = os._exit
 counts = {"calls": 0, "steps": 0}
 
 
-def count_call(frame: "FrameType", _event: str, _argument: object) -> None:
+def count_call(frame: FrameType, _event: str, _argument: object) -> None:
     if frame.f_code.co_filename.startswith(PACKAGE):
         counts["calls"] += 1
 
 
-def count_steps(event: "dict[str, Any]") -> None:
+def count_steps(event: dict[str, Any]) -> None:
     counts["steps"] += event["stmt_status"]["SQLITE_STMTSTATUS_VM_STEP"]
 
 
@@ -67,7 +67,7 @@ def finish() -> None:
         pass
 
 
-def finish_and_exit(status: int) -> "NoReturn":
+def finish_and_exit(status: int) -> NoReturn:
     finish()
     exit_process(status)
 

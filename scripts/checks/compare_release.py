@@ -368,7 +368,7 @@ def compare(release: str, folder: Path) -> None:
             count[path]._replace(peak_mib=timing.peak_mib, cpu_ms=timing.cpu_ms)
             for count, timing in zip(counts, timings, strict=True)
         )
-        print_row(path, list(map(format_cell, ours, theirs)))
+        print_row(path, list(map(format_cell, ours, theirs, strict=False)))
 
 
 def main() -> None:

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 from urllib.parse import urljoin
 
 import apsw
@@ -28,10 +27,8 @@ BYTES_MAX = 150_000
 WIDTH = 1160
 HEIGHT = 760
 
-T = TypeVar("T")
 
-
-async def change_database(home: Path, change: Callable[[App], Awaitable[T]]) -> T:
+async def change_database[T](home: Path, change: Callable[[App], Awaitable[T]]) -> T:
     loaded = settings.load(flags={"embedder_kind": "none", "agent": "lena"}, environ={"HOME": str(home)}, cwd=home)
     app = open_app(loaded, face="python")
     try:

@@ -150,7 +150,7 @@ def _require_memory() -> None:
         sys.exit(3)
 
 
-def _run_hook(words: list[str]) -> "NoReturn":
+def _run_hook(words: list[str]) -> NoReturn:
     """Run a hook with minimal start-up work, because the client is waiting for it."""
     from types import SimpleNamespace
 

@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from msgspec import Struct, structs
 
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
 # SQLite's page cache for each connection on a small device.
 SMALL_PAGES_KIB = 1_000
 
-R = TypeVar("R", bound=Struct)
 
 # Without a handler, Python would print log records to standard error, mixed with the command's own messages.
 logging.getLogger("cortex").addHandler(logging.NullHandler())
@@ -63,12 +62,12 @@ class App:
             self.context = replace(self.context, caller=replace(caller, project=project))
         return self.context
 
-    async def call(self, request: Request[R], *, context: Context | None = None) -> R:
+    async def call[R: Struct](self, request: Request[R], *, context: Context | None = None) -> R:
         """Run the operation for `request`. `context`, if given, replaces the application's own."""
         Database.expire_versions()
         return cast("R", await invoke(context or self.current_context(), require_operation(request), request))
 
-    def reopen_after_fork(self, embedder: "Embedder | None") -> "App":
+    def reopen_after_fork(self, embedder: Embedder | None) -> App:
         """Open the same database for the same caller in a forked child, which shares the parent's loaded model."""
         context = self.context
         if embedder is None:
@@ -106,7 +105,7 @@ def open_app(
     project: str | None = None,
     create: bool = True,
     progress: Progress = ignore_progress,
-    embedder: "Embedder | None" = None,
+    embedder: Embedder | None = None,
     route_connected: ConnectedRouter | None = None,
 ) -> App:
     """Open the configured database for a caller in the folder `cwd`, creating it if needed.
@@ -195,7 +194,7 @@ def create_app(
     caller: Caller,
     *,
     progress: Progress = ignore_progress,
-    embedder: "Embedder | None" = None,
+    embedder: Embedder | None = None,
     embedder_handle: EmbedderHandle | None = None,
     route_connected: ConnectedRouter | None = None,
 ) -> App:
@@ -300,7 +299,7 @@ def _open_relay(database: Database) -> ClusterOrder:
     return RelayClient(database)
 
 
-def _load_membership() -> "MembershipCommands":
+def _load_membership() -> MembershipCommands:
     from cortex.cluster.membership import commands  # a single node never imports it
 
     return commands

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Generator, Iterable, Mapping
 from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Literal, NoReturn, Self, TypeVar
+from typing import Any, Literal, NoReturn, Self
 
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 from msgspec import Struct, structs
@@ -35,8 +35,6 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.log import VerifyVotes
 from cortex.settings.value_types import READERS_SETTING_MAX
-
-R = TypeVar("R", bound=Struct)
 
 
 class EngineRecord(dict[str, Any]):
@@ -100,7 +98,7 @@ _RESULT_TYPES = {kind: type(kind.__name__, (kind, _Result), {}) for kind in (int
 def _make_sync_or_async(method: Callable[..., Any], *, returns: bool = True) -> Callable[..., Any]:
     """Wrap a method so that it is a coroutine inside an event loop, and a blocking call outside of one."""
 
-    def call(engine: "CortexEngine", *arguments: Any, **named: Any) -> Any:
+    def call(engine: CortexEngine, *arguments: Any, **named: Any) -> Any:
         style = engine.call_style
         if has_running_loop():
             return asyncio.to_thread(method, engine, *arguments, **named)
@@ -279,7 +277,7 @@ class CortexEngine:
                 self._running = app, self._resources.enter_context(start_blocking_portal())
             return self._running
 
-    def _call(self, request: Request[R]) -> R:
+    def _call[R: Struct](self, request: Request[R]) -> R:
         app, portal = self._open()
         try:
             return portal.call(app.call, request)

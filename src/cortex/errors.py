@@ -5,9 +5,7 @@ results in one table. The docstrings are published in docs/reference/errors.md: 
 """
 
 from collections.abc import Mapping
-from typing import ClassVar, Literal, TypeVar
-
-T = TypeVar("T")
+from typing import ClassVar, Literal
 
 Reason = Literal[
     "forgotten",
@@ -227,7 +225,7 @@ BY_KIND: dict[str, type[CortexError]] = {
 }
 
 
-def by_kind(table: Mapping[str, T], error: type[CortexError]) -> T:
+def by_kind[T](table: Mapping[str, T], error: type[CortexError]) -> T:
     """Return the table's entry for the error's kind, or else for the kind of its nearest base class."""
     return next(table[part.kind] for part in error.__mro__ if issubclass(part, CortexError) and part.kind in table)
 

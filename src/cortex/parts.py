@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from cortex.base import PART_LOADERS
 from cortex.errors import Unavailable
@@ -16,7 +16,6 @@ from cortex.errors import Unavailable
 if TYPE_CHECKING:
     from cortex.settings import Settings
 
-T = TypeVar("T")
 _Register = Callable[[str], None]
 _PART_NAMES = {"code": "code memory", "bench": "the benchmark package"}
 
@@ -36,7 +35,7 @@ def make_missing_error(action: str, part: str = "code") -> Unavailable:
     return Unavailable(f"cannot {action}: {_PART_NAMES[part]} is not installed", "reinstall Cortex")
 
 
-class PartSlot(Generic[T]):
+class PartSlot[T]:
     """A value that a part provides. The first use imports only the modules that fill the slot's `group`."""
 
     def __init__(self, group: str, part: str = "code") -> None:

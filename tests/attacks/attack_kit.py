@@ -84,7 +84,7 @@ class AttackedLedger:
     sql: apsw.Connection
 
     @classmethod
-    def copy(cls, source: Path, folder: Path, *, remembered: bool = False) -> "AttackedLedger":
+    def copy(cls, source: Path, folder: Path, *, remembered: bool = False) -> AttackedLedger:
         """Copy a ledger into `folder`. If `remembered` is true, its owner verifies it once before the attack."""
         path = folder / "memory.db"
         shutil.copy(source, path)

@@ -91,7 +91,7 @@ OF_BOTH: Receipts = ((MISSING | BROKEN, MISSING | BROKEN), (MISSING | BROKEN, MI
 OF_THE_LAST: Receipts = ((MISSING, MISSING), (MISSING, MISSING))
 
 
-def mark_levels(table: "Mapping[tuple[str, str], Row | Case]") -> list[Any]:
+def mark_levels(table: Mapping[tuple[str, str], Row | Case]) -> list[Any]:
     """Return the test parameters for a table of attacks, with most cases marked for `make soak`.
 
     A normal run tries the first attack at every level, and the others at their weakest and strongest. The weakest level

@@ -47,7 +47,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def process() -> Process:
     """A function that runs `cortex` in a subprocess. `options` are those of `forked.run`."""
 
-    def run(*argv: str, **options: Any) -> "subprocess.CompletedProcess[bytes]":
+    def run(*argv: str, **options: Any) -> subprocess.CompletedProcess[bytes]:
         streams: dict[str, Any] = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
         if "input" in options:
             del streams["stdin"]

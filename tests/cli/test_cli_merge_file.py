@@ -65,7 +65,7 @@ def test_result_replaces_current_file_without_creating_a_database(home: Path) ->
 
 
 def test_markers_surround_only_what_conflicts() -> None:
-    write_versions(*map(str.__add__, IMPORTS, VALUES))
+    write_versions(*map(str.__add__, IMPORTS, VALUES, strict=False))
 
     code, out, err = drive(["merge-file", "-p", "-L", "mine", "--marker-size=3", "--diff3", *FILES, "--path=a.py"])
 

@@ -46,7 +46,7 @@ def run(line: str) -> Any:
     return wait_for(line, attempt)
 
 
-def serve(stack: ExitStack, db: str) -> tuple["subprocess.Popen[str]", str]:
+def serve(stack: ExitStack, db: str) -> tuple[subprocess.Popen[str], str]:
     command = [sys.executable, "-m", "cortex", "--db", db, "serve", "--port", "0"]
     process = stack.enter_context(forked.Popen(command, stdout=subprocess.PIPE, text=True))
     stack.callback(process.kill)

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import apsw
 
@@ -20,8 +20,6 @@ from cortex.errors import CortexError
 from cortex.ledger.findings import Verification
 from cortex.ops.context import Caller
 from cortex.ops.ledger.ledger import VerifyLedger
-
-T = TypeVar("T")
 
 WAIT_SECONDS = 60
 
@@ -128,7 +126,7 @@ def kinds(results: list[Any]) -> list[str]:
 
 
 @contextmanager
-def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
+def child(code: str, *argv: object) -> Iterator[subprocess.Popen[str]]:
     """Run `code` in a Python subprocess with piped input and output. Kill it if it outlives the block."""
     import forked  # the subprocesses import this module too, with only its own folder on their path
 
@@ -147,13 +145,13 @@ def child(code: str, *argv: object) -> Iterator["subprocess.Popen[str]"]:
         process.communicate()
 
 
-def read_line(process: "subprocess.Popen[str]") -> str:
+def read_line(process: subprocess.Popen[str]) -> str:
     """Read one line from the process's standard output."""
     assert process.stdout is not None
     return process.stdout.readline().rstrip("\n")
 
 
-def write_line(process: "subprocess.Popen[str]", line: object = "") -> None:
+def write_line(process: subprocess.Popen[str], line: object = "") -> None:
     """Write one line to the process's standard input."""
     assert process.stdin is not None
     process.stdin.write(f"{line}\n")

@@ -15,7 +15,7 @@ class Disk(apsw.VFS):
         self.name = name
         self.reset()
 
-    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> "_File":  # noqa: N802 - SQLite's name
+    def xOpen(self, name: str | apsw.URIFilename | None, flags: list[int]) -> _File:  # noqa: N802 - SQLite's name
         return _File(self, name, flags)
 
     def fail(self, operation: str, at: int, error: Failure, *, times: int = 1) -> None:

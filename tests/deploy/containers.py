@@ -153,7 +153,7 @@ class Podman:
             self("volume", "rm", "--force", name)
 
     @contextmanager
-    def create(self, image: str, *options: str, **variables: str) -> Iterator["Container"]:
+    def create(self, image: str, *options: str, **variables: str) -> Iterator[Container]:
         """A container that will listen on free ports of loopback, with a read-only root and no capabilities."""
         with ExitStack() as stack:
             client = stack.enter_context(httpx2.Client(timeout=WAIT_SECONDS, trust_env=False))
@@ -170,7 +170,7 @@ class Podman:
             yield container
 
     @contextmanager
-    def start(self, image: str, *options: str, **variables: str) -> Iterator["Container"]:
+    def start(self, image: str, *options: str, **variables: str) -> Iterator[Container]:
         """Create a container, start it, and wait until it responds."""
         with self.create(image, *options, **variables) as container:
             container.start()

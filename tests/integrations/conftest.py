@@ -14,7 +14,7 @@ import forked
 from cortex.base.system import child_process
 
 
-def start_child(command: Sequence[str], **options: Any) -> "subprocess.Popen[bytes]":
+def start_child(command: Sequence[str], **options: Any) -> subprocess.Popen[bytes]:
     return (forked.Popen if "cortex.code.worker" in command else subprocess.Popen)(command, **options)
 
 

@@ -42,7 +42,7 @@ class Home:
         self.environ["CORTEX_CODE_MEMORY_MB"] = "1000"  # a forked worker counts all the preloaded modules
         self.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # without cached bytecode, a hook misses its deadline
 
-    def start(self, *words: str, **environ: str) -> "subprocess.Popen[bytes]":
+    def start(self, *words: str, **environ: str) -> subprocess.Popen[bytes]:
         """Start Cortex in the project folder, with pipes for its three standard streams."""
         streams: Any = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
         program = (

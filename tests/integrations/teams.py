@@ -17,7 +17,7 @@ FAULTS = ("refuse", "hang", "revoke")
 
 
 class _Relay(socketserver.BaseRequestHandler):
-    server: "Team"
+    server: Team
 
     def handle(self) -> None:
         team = self.server

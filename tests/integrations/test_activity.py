@@ -57,7 +57,7 @@ def outline(session: AgentSession) -> list[tuple[str, list[str], list[str]]]:
     ]
 
 
-def run(home: Home, *words: str) -> "subprocess.CompletedProcess[str]":
+def run(home: Home, *words: str) -> subprocess.CompletedProcess[str]:
     process = home.start(*words)
     out, errors = process.communicate(b"", 60)
     return subprocess.CompletedProcess(words, process.returncode, out.decode(), errors.decode())

@@ -23,7 +23,7 @@ RELEASE = {"name": "cortex_hold", "arguments": {"release": True}}
 class Slow:
     """A node whose tool `cortex_wait` reads without end, and says on standard error when it begins and stops."""
 
-    def __init__(self, process: "subprocess.Popen[str]", key: str) -> None:
+    def __init__(self, process: subprocess.Popen[str], key: str) -> None:
         assert process.stdout is not None
         self._process = process
         self.url = process.stdout.readline().strip()

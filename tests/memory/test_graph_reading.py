@@ -5,7 +5,7 @@ import itertools
 import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 from hypothesis import given, settings
@@ -22,11 +22,10 @@ from cortex.ops.facts.graph import ListEntities, RelateEntities
 from memory_harness import START, Clock, Memory
 from sampling import examples
 
-T = TypeVar("T")
 NOW = TimeView(as_of=START)
 
 
-def read(memory: Memory, run: Callable[[Tx], T]) -> T:
+def read[T](memory: Memory, run: Callable[[Tx], T]) -> T:
     assert memory.call(ListEntities()).pending == 0
     return asyncio.run(memory.app.context.database.read(run))
 

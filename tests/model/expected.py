@@ -60,7 +60,7 @@ class State:
     # True if the user rewrote the file's text, shared it, or also stored it by hand. It then outlives its file.
     is_adopted: bool = False
 
-    def rewrite(self, markers: Markers) -> "State":
+    def rewrite(self, markers: Markers) -> State:
         return replace(self, status="current", markers=markers, history=self.history | set(markers))
 
 
@@ -76,10 +76,10 @@ class Statement:
     in_file: Markers = ()
     is_personal: bool = False
     key: str | None = None
-    replaces: "Statement | None" = None
-    quoted_by: "Statement | None" = None
+    replaces: Statement | None = None
+    quoted_by: Statement | None = None
     # The replacement that was written to this statement's team file.
-    file_heir: "Statement | None" = None
+    file_heir: Statement | None = None
     replaced_id: str | None = None
     replaces_private: bool = False
     # For a learned statement: the markers of its first text and of its quote, and the run that stored it.

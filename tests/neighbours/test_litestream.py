@@ -49,7 +49,7 @@ class Replica:
         )
 
     @contextmanager
-    def run(self) -> Iterator["Replica"]:
+    def run(self) -> Iterator[Replica]:
         command = ["litestream", "replicate", "-config", self.config, "-exec", f"sleep {LIFETIME_SECONDS}"]
         with self.log.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log) as process:
             try:

@@ -44,7 +44,7 @@ class SlowRead:
 
         monkeypatch.setattr(Sources, "read", read)
 
-    async def start(self, request: Any = SEARCH) -> "asyncio.Task[Any]":
+    async def start(self, request: Any = SEARCH) -> asyncio.Task[Any]:
         """Start a request, and return when the first read is held and the request has had its turn."""
         task = asyncio.create_task(self._memory.app.call(request))
         await asyncio.sleep(0)

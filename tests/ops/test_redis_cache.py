@@ -46,7 +46,7 @@ class Server:
         with socket.socket(socket.AF_UNIX) as probe:
             return probe.connect_ex(str(self.path)) == 0
 
-    def client(self) -> "redis.Redis":
+    def client(self) -> redis.Redis:
         return redis.Redis(unix_socket_path=str(self.path))
 
     def kill(self) -> None:

@@ -30,7 +30,7 @@ class FatalDisk(apsw.VFS):
         super().__init__("fatal", "")
         self.remaining = writes
 
-    def xOpen(self, name: Any, flags: Any) -> "_File":  # noqa: N802 - SQLite's name
+    def xOpen(self, name: Any, flags: Any) -> _File:  # noqa: N802 - SQLite's name
         return _File(self, name, flags)
 
     def step(self) -> None:

@@ -47,7 +47,7 @@ class Log:
     notes: list[str]
     signer: Signer = SIGNER
 
-    def link(self, start: int = 0) -> "Log":
+    def link(self, start: int = 0) -> Log:
         """Recompute the links from leaf `start` on, as a forger would."""
         for at in range(start, len(self.rows)):
             before = merkle.hash_leaf(line(self.rows[at - 1])).hex() if at else encoding.hash_origin(self.signer.name)
@@ -58,7 +58,7 @@ class Log:
         hashes = [merkle.hash_leaf(line(row)) for row in self.rows[:size]]
         return Checkpoint(self.signer.name, size, merkle.compute_root(hashes))
 
-    def seal(self, *sizes: int, signer: Signer | None = None) -> "Log":
+    def seal(self, *sizes: int, signer: Signer | None = None) -> Log:
         self.notes = [checkpoint.sign(self.head(size), signer or self.signer) for size in sizes]
         return self
 

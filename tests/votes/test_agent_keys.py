@@ -65,18 +65,18 @@ names = st.from_regex(r"[A-Za-z0-9._@-]{1,64}", fullmatch=True).filter(lambda na
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX modes")
 
 
-def start(code: str, *argv: object) -> "subprocess.Popen[str]":
+def start(code: str, *argv: object) -> subprocess.Popen[str]:
     return forked.Popen(
         [sys.executable, "-c", code, *map(str, argv)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     )
 
 
-def read_line(process: "subprocess.Popen[str]") -> str:
+def read_line(process: subprocess.Popen[str]) -> str:
     assert process.stdout is not None
     return process.stdout.readline().rstrip("\n")
 
 
-def send_line(process: "subprocess.Popen[str]", line: object) -> None:
+def send_line(process: subprocess.Popen[str], line: object) -> None:
     assert process.stdin is not None
     process.stdin.write(f"{line}\n")
     process.stdin.flush()

@@ -74,7 +74,7 @@ def ids(path: Path) -> list[str]:
     return [found.id for found in receipt_file.read(path)]
 
 
-def start(path: Path, who: str, count: int) -> "subprocess.Popen[str]":
+def start(path: Path, who: str, count: int) -> subprocess.Popen[str]:
     process = forked.Popen(
         [sys.executable, "-c", APPENDS, str(path), who, str(count)],
         stdin=subprocess.PIPE,
@@ -86,7 +86,7 @@ def start(path: Path, who: str, count: int) -> "subprocess.Popen[str]":
     return process
 
 
-def go(process: "subprocess.Popen[str]") -> None:
+def go(process: subprocess.Popen[str]) -> None:
     assert process.stdin is not None
     process.stdin.write("go\n")
     process.stdin.flush()

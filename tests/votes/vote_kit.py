@@ -64,7 +64,7 @@ class VoteLog:
         with self.tx:
             apply.start(self.tx, self.sign_event(genesis, self.admin), self.at)
 
-    def copy(self, folder: Path) -> "VoteLog":
+    def copy(self, folder: Path) -> VoteLog:
         """Copy the log to another folder. The copy uses the same keys."""
         folder.mkdir(parents=True, exist_ok=True)
         other = copy.copy(self)

@@ -4,7 +4,7 @@ import os
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any, Literal, TypeAlias
+from typing import Annotated, Any, Literal
 
 import apsw
 import msgspec
@@ -50,7 +50,7 @@ from cortex.settings.uploads import locate_uploads
 from cortex.votes import log as logs
 
 # One of the two databases.
-Part: TypeAlias = Literal["shared", "private"]
+type Part = Literal["shared", "private"]
 
 _PACKED_TABLES = ("packed_private_file", "packed_work_file", "packed_state_file")
 _FOR_MEMBERS = (
@@ -93,7 +93,7 @@ class Restored(Struct, frozen=True, kw_only=True):
     workspace_errors: Annotated[
         list[str], Meta(description="Errors for the workspaces that could not be restored.")
     ] = []
-    private: Annotated["Restored | None", Meta(description="The same report for the private database.")] = None
+    private: Annotated[Restored | None, Meta(description="The same report for the private database.")] = None
 
     workspace_notes: Annotated[list[str], Meta(description="Notes on forgotten file versions in the workspaces.")] = []
     carried_over: Annotated[

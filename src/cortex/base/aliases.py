@@ -306,7 +306,7 @@ class AliasFinder:
     """The `sys.meta_path` finder for the paths in `ALIASES`."""
 
     @staticmethod
-    def find_spec(name: str, path: "Sequence[str] | None", _target: object = None) -> "ModuleSpec | None":
+    def find_spec(name: str, path: Sequence[str] | None, _target: object = None) -> ModuleSpec | None:
         """Return the spec for an old path, or None to leave the import to the usual finders."""
         if not name.startswith(_PREFIX):
             return None
@@ -331,16 +331,16 @@ class AliasFinder:
 
 
 class _AliasLoader:
-    def __init__(self, spec: "ModuleSpec", targets: list[str]) -> None:
+    def __init__(self, spec: ModuleSpec, targets: list[str]) -> None:
         self._spec = spec
         self._file_loader = spec.loader
         self._targets = targets
         self._renamed = RENAMED_CLASSES.get(spec.name.removeprefix(_PREFIX), {})
 
-    def create_module(self, _spec: "ModuleSpec") -> None:
+    def create_module(self, _spec: ModuleSpec) -> None:
         """Use the default module type."""
 
-    def exec_module(self, module: "ModuleType") -> None:
+    def exec_module(self, module: ModuleType) -> None:
         if self._file_loader:
             module.__loader__ = self._spec.loader = self._file_loader
             self._file_loader.exec_module(module)
@@ -359,7 +359,7 @@ class _AliasLoader:
         raise AttributeError(f"module {self._spec.name!r} has no attribute {name!r}")
 
 
-def _import_module(name: str) -> "ModuleType":
+def _import_module(name: str) -> ModuleType:
     __import__(name)
     return sys.modules[name]
 

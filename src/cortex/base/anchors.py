@@ -1,7 +1,7 @@
 """Anchor types, which link a fact to code. They are in `base` because both memory and code memory use them."""
 
 from collections.abc import Sequence
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
@@ -14,7 +14,7 @@ _ADDRESS_CHARS_MAX = 200
 _TASK_CHARS_MAX = 120
 _REASON_CHARS_MAX = 280
 
-AnchorState: TypeAlias = Literal["fresh", "stale", "moved", "gone", "unchecked"]
+AnchorState = Literal["fresh", "stale", "moved", "gone", "unchecked"]
 
 # Validated strictly, because records can come from an import or sync and some fields are passed to git.
 _ObjectId = Annotated[str, Meta(pattern=r"\A([0-9a-f]{40}|[0-9a-f]{64})\Z", extra={"form": "a full git object id"})]

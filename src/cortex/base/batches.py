@@ -1,12 +1,9 @@
 """Splitting of items into batches."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
-
-T = TypeVar("T")
 
 
-def split_batches(
+def split_batches[T](
     items: Iterable[T], measure_bytes: Callable[[T], int], *, items_max: int, bytes_max: int
 ) -> Iterator[list[T]]:
     """Yield the items in order, in batches within both limits. An item above `bytes_max` gets its own batch."""

@@ -3,12 +3,11 @@
 import re
 from collections.abc import Iterator
 from itertools import pairwise
-from typing import TypeAlias
 
 from cortex.base.blocks import TextBlock
 from cortex.base.sentences import find_sentence_spans
 
-Span: TypeAlias = tuple[int, int]
+type Span = tuple[int, int]
 
 # A longer sentence or line of code is divided into lines, clauses or phrases.
 SENTENCE_CHARS_MAX = 500

@@ -6,13 +6,13 @@ this module, and importing a Markdown parser would take longer than the rest of 
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
 from cortex.base import fences
 
-BlockKind: TypeAlias = Literal["heading", "paragraph", "item", "row", "code"]
+type BlockKind = Literal["heading", "paragraph", "item", "row", "code"]
 
 # A paragraph in bold, or the summary of a details element, ranks below every real heading.
 _CAPTION_LEVEL = 7
@@ -27,12 +27,12 @@ class TextBlock(Struct, eq=False):
     kind: BlockKind
     start: int
     end: int
-    parent: "TextBlock | None" = None
+    parent: TextBlock | None = None
     is_label: bool = False
     # The paragraph after a label. It is quoted with the label, which may be about that paragraph alone.
-    announced: "TextBlock | None" = None
+    announced: TextBlock | None = None
 
-    def list_parents(self) -> Iterator["TextBlock"]:
+    def list_parents(self) -> Iterator[TextBlock]:
         """Yield the governing blocks, the nearest first."""
         parent = self.parent
         while parent is not None:

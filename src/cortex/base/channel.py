@@ -12,14 +12,13 @@ import zlib
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
-    from typing import TypeAlias
 
     if sys.platform == "win32":
         from multiprocessing.connection import PipeConnection
 
-        Channel: TypeAlias = "Connection | PipeConnection"
+        type Channel = "Connection | PipeConnection"
     else:
-        Channel: TypeAlias = "SocketChannel | Connection"
+        type Channel = "SocketChannel | Connection"
 
 PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 # Connecting waits only while the listener's backlog is full.
@@ -138,7 +137,7 @@ def build_path_stem(folder: str, place: str, installation: str) -> str:
     return os.path.join(folder, f"{hash_path(place)}-{hash_path(installation)}")
 
 
-def read_address(address_file: "str | os.PathLike[str]") -> str | None:
+def read_address(address_file: str | os.PathLike[str]) -> str | None:
     try:
         with open(address_file, "rb") as file:
             return os.fsdecode(file.read()) or None
@@ -146,7 +145,7 @@ def read_address(address_file: "str | os.PathLike[str]") -> str | None:
         return None
 
 
-def connect(address_file: "str | os.PathLike[str]") -> "Channel | None":
+def connect(address_file: str | os.PathLike[str]) -> Channel | None:
     """Connect to a background process, or return None if none is listening. Raises OSError if sockets are denied."""
     address = read_address(address_file)
     if address is None or "\0" in address:

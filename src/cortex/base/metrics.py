@@ -7,14 +7,14 @@ and incrementing a number under a lock is cheaper than using its counters.
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, Literal, Protocol, TypeAlias, TypeVar
+from typing import Any, Literal, Protocol
 
 from cortex.base.system import forks
 
 METRIC_SERIES_MAX = 1_000
 
 # A series as plain numbers: a value, or a histogram's counts followed by its sum.
-Numbers: TypeAlias = list[float]
+type Numbers = list[float]
 
 _changing = forks.make_lock()
 
@@ -101,11 +101,8 @@ def quantile_bound(part: float, counts: Mapping[float, int]) -> float | None:
     return next((bound for bound, count in sorted(counts.items()) if total and count >= part * total), None)
 
 
-S = TypeVar("S", MetricValue, Distribution)
-
-
 @dataclass(frozen=True)
-class Metric(Generic[S]):
+class Metric[S: (MetricValue, Distribution)]:
     """A counter, gauge or histogram. `series` is keyed by the label values, in order."""
 
     name: str
@@ -143,7 +140,7 @@ class Metric(Generic[S]):
         for labels, numbers in series.items():
             self.labels(*labels).add_numbers(numbers)
 
-    def add_up(self) -> "Metric[S]":
+    def add_up(self) -> Metric[S]:
         """Return this metric for the whole server, which may have several workers. Call it on the event loop."""
         return self if workers is None else workers.add_up(self)
 
@@ -167,7 +164,7 @@ workers: Workers | None = None
 METRICS: dict[str, Metric[MetricValue] | Metric[Distribution]] = {}
 
 
-def _register(metric: Metric[S]) -> Metric[S]:
+def _register[S: (MetricValue, Distribution)](metric: Metric[S]) -> Metric[S]:
     assert metric.name not in METRICS, f"{metric.name} is declared twice"
     METRICS[metric.name] = metric
     return metric

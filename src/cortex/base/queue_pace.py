@@ -29,7 +29,7 @@ class QueuePace:
             return False
         times = [*self._starts, time.monotonic()]
         # The longest interval is left out, because one long job says nothing about the pace after it.
-        longest = max(map(operator.sub, times[1:], times), default=0)
+        longest = max(map(operator.sub, times[1:], times, strict=False), default=0)
         # The first few jobs of a burst are too small a sample, so they are averaged as if the others took no time.
         jobs = max(len(times) - 1, limits.OVERLOAD_WAITING_MIN)
         seconds_per_job = (times[-1] - times[0] - longest) / jobs

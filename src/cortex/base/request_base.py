@@ -2,15 +2,12 @@
 
 from collections.abc import Awaitable, Mapping
 from datetime import date
-from typing import Annotated, ClassVar, Generic, Literal, Protocol, TypeVar
+from typing import Annotated, ClassVar, Literal, Protocol
 
 from msgspec import Meta, Struct, structs
 
 from cortex.base import times
 from cortex.errors import Invalid
-
-R = TypeVar("R", bound=Struct)
-R_co = TypeVar("R_co", bound=Struct, covariant=True)
 
 # How a command uses the database: "made" creates it if it is missing, "needed" requires it, and "unused" never opens
 # it. "beside" uses only the files next to the database, so the request still goes to the server if one is configured.
@@ -30,7 +27,7 @@ PlaceName = Annotated[
 ]
 
 
-class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Request[R: Struct](Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The base of every request, generic in its response."""
 
     # The field with search words, if any. Validation cuts it to QUERY_READ_CHARS.
@@ -39,7 +36,7 @@ class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_f
     def check(self) -> None:
         """Raise Invalid or TooLarge if the request breaks a constraint that its field types cannot express."""
 
-    def opens(self, usual: "FileUse") -> "FileUse":
+    def opens(self, usual: FileUse) -> FileUse:
         """Return how this request uses the database. `usual` is its operation's default."""
         return usual
 
@@ -81,7 +78,7 @@ class Request(Struct, Generic[R_co], frozen=True, kw_only=True, forbid_unknown_f
 class Run(Protocol):
     """A function that runs any request and returns its response."""
 
-    def __call__(self, request: Request[R], /) -> Awaitable[R]:
+    def __call__[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Run the request."""
 
 
@@ -104,7 +101,7 @@ def get_fact_id(request: Struct) -> str | None:
     return getattr(request, "id", None) or getattr(request, "fact", None)
 
 
-def replace_projects(request: R, names: Mapping[str, str]) -> R:
+def replace_projects[R: Struct](request: R, names: Mapping[str, str]) -> R:
     """Replace these project names in a request, and in the facts of a batch."""
     facts = getattr(request, "facts", None) or ()
     if any(get_project(fact) in names for fact in facts):

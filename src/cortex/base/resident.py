@@ -33,13 +33,13 @@ def locate_files(home: Path) -> DaemonFiles:
     return DaemonFiles(Path(folder), place, installation, title="the resident process", log_name="resident.log")
 
 
-def is_enabled(settings: "Settings") -> bool:
+def is_enabled(settings: Settings) -> bool:
     if settings.resident == "auto":
         return settings.edge_mode == "off" and not invocation.is_ci()
     return settings.resident == "on"
 
 
-def admit(settings: "Settings") -> None:
+def admit(settings: Settings) -> None:
     """In the resident process, accept the current command. Raise RunLocally if its settings are unsupported."""
     current = invocation.CURRENT.get()
     if current.is_forwarded:
@@ -48,13 +48,13 @@ def admit(settings: "Settings") -> None:
         current.accept(paths)
 
 
-def start_if_wanted(settings: "Settings") -> None:
+def start_if_wanted(settings: Settings) -> None:
     """Start a resident process for later commands if this command found none. Do not wait for it."""
     if invocation.CURRENT.get().wants_resident and _list_served_files(settings):
         start(settings)
 
 
-def start(settings: "Settings", *, may_spawn: bool = True) -> bool:
+def start(settings: Settings, *, may_spawn: bool = True) -> bool:
     """Start the process if needed and `may_spawn` is set. Do not wait. Return whether one is running or starting."""
     files = locate_files(settings.home)
     with suppress(OSError, Unavailable):  # can happen in a sandbox; commands also work without the resident process
@@ -122,7 +122,7 @@ def dismiss(home: Path) -> None:
             remove_file(address_file)
 
 
-def _list_served_files(settings: "Settings") -> list[Path]:
+def _list_served_files(settings: Settings) -> list[Path]:
     """Return the files that a client must be able to write, or [] if these settings are unsupported.
 
     The resident process runs no command that calls another machine, because that would need each client's
@@ -169,7 +169,7 @@ def _is_starting(files: DaemonFiles, starts: list[float]) -> bool:
     return lock is None or lock.st_mtime < starts[-1]
 
 
-def _spawn(settings: "Settings", files: DaemonFiles) -> None:
+def _spawn(settings: Settings, files: DaemonFiles) -> None:
     from cortex.base.system.daemon.launch import spawn_detached  # most commands find the process running
     from cortex.base.system.python_command import build_python_command
 

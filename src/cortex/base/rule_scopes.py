@@ -114,7 +114,7 @@ class Viewpoint(msgspec.Struct, frozen=True):
 
     def _measure_base(self, scope: RuleScope, base: list[str]) -> int:
         own = _split_path(self.folder)
-        is_on_path = all(map(_matches_folder, own, base))
+        is_on_path = all(map(_matches_folder, own, base, strict=False))
         if is_on_path and len(own) >= len(base):
             return APPLIES if scope.activation == "always" and not scope.mode else OPTIONAL
         names = [name for name in base if name not in _GENERIC_FOLDERS and "*" not in name] or base

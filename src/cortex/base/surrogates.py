@@ -9,7 +9,7 @@ from cortex.base.sensitive.lazy_pattern import compile_lazily
 _ESCAPE = compile_lazily(r"(?i)\\\\|\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2}|(\\ud[89a-f][0-9a-f]{2})")
 
 
-def replace_lone_surrogates(document: AnyStr) -> AnyStr:
+def replace_lone_surrogates[AnyStr: (bytes, str)](document: AnyStr) -> AnyStr:
     """Replace each escaped lone surrogate in JSON text with U+FFFD. The length of the text does not change."""
     if isinstance(document, bytes):
         if b"\\ud" not in document and b"\\uD" not in document:

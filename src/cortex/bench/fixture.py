@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from contextlib import closing
 from itertools import islice
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex import settings
 from cortex.app import App
@@ -15,8 +15,6 @@ from cortex.bench.corpus import Text
 from cortex.client.opening import open_routed_app
 from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.settings import Settings
-
-T = TypeVar("T")
 
 
 def locate_facts_db(folder: Path, count: int) -> Path:
@@ -39,12 +37,12 @@ def load_settings(path: Path, flags: dict[str, object]) -> Settings:
     return settings.load(flags=own | flags, environ=outside | probe_process.read_embedder_variables(), cwd=path.parent)
 
 
-def run(path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: object) -> T:
+def run[T](path: Path, work: Callable[[App], Coroutine[Any, Any, T]], **flags: object) -> T:
     with open_throwaway(path, **flags) as app:
         return run_in_loop(app, work)
 
 
-def run_in_loop(app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
+def run_in_loop[T](app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T:
     return asyncio.run(work(app))
 
 

@@ -2,19 +2,16 @@
 
 from collections.abc import Collection
 from difflib import get_close_matches
-from typing import TypeVar
 
 import msgspec
 
 from cortex.ops.validation_errors import explain_request, is_unknown_field
 
-T = TypeVar("T")
-
 _SHOWN_CHARS = 60
 _MISSPELLING_SIMILARITY_MIN = 0.8
 
 
-def convert(value: object, kind: type[T], subject: str, *, strict: bool = True) -> T:
+def convert[T](value: object, kind: type[T], subject: str, *, strict: bool = True) -> T:
     """Call `msgspec.convert`. Its ValidationError for an unknown field suggests a known one."""
     try:
         return msgspec.convert(value, kind, strict=strict)

@@ -42,7 +42,7 @@ def measure(task: Task, variables: Mapping[str, str] = MappingProxyType({})) -> 
 
 
 @contextlib.contextmanager
-def start_worker(module: str, task: Task, variables: Mapping[str, str]) -> Iterator["subprocess.Popen[bytes]"]:
+def start_worker(module: str, task: Task, variables: Mapping[str, str]) -> Iterator[subprocess.Popen[bytes]]:
     """Run `module` with the task as its argument. After the block, kill it and every process that it has started."""
     # Nothing is written to this pipe. Closing it makes the worker exit.
     reading, holding = os.pipe()

@@ -171,7 +171,7 @@ class DeclaredPlace(Protocol):
     """The part of an operation or an extra command that concerns a connected clone."""
 
     @property
-    def runs_on(self) -> "RunsOn":
+    def runs_on(self) -> RunsOn:
         """The place in which the command runs."""
 
     @property

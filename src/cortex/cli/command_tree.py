@@ -136,7 +136,7 @@ def _make_specs(table: dict[str, str], extras: Iterable[ExtraCommand]) -> tuple[
     return (*generated, *map(_make_extra_spec, extras))
 
 
-def build_root() -> "Group":
+def build_root() -> Group:
     group = Group("cortex", ())
     version = click.option(
         "--version",
@@ -312,11 +312,11 @@ def show_help(words: tuple[str, ...], *, show_all: bool) -> int:
     return 0
 
 
-def list_area_commands(area: "Area") -> list[CommandSpec]:
+def list_area_commands(area: Area) -> list[CommandSpec]:
     return [spec for word in area.commands.split() for spec in list_visible_commands((word,))]
 
 
-def _format_areas(areas: "dict[str, Area]") -> str:
+def _format_areas(areas: dict[str, Area]) -> str:
     formatter = click.HelpFormatter()
     for name, area in areas.items():
         formatter.write_paragraph()
@@ -360,7 +360,7 @@ def _filter_by_prefix(words: tuple[str, ...], commands: tuple[CommandSpec, ...])
     return tuple(line for line in commands if line.words[: len(words)] == words)
 
 
-def _load_operation(words: tuple[str, ...], module: str) -> "tuple[Operation, Cli]":
+def _load_operation(words: tuple[str, ...], module: str) -> tuple[Operation, Cli]:
     """Import the module that declares a command, and return its operation and its command line."""
     from cortex.dispatch.catalog import load_module_operations  # a usage error needs no operation
 

@@ -25,7 +25,7 @@ class ExtraCommand:
 
     words: str
     place: str
-    runs_on: "RunsOn"
+    runs_on: RunsOn
     # False if it needs no note about its target in a connected clone: it names its own, or a program runs it.
     names_target: bool = True
     # Overrides the exit code of every error, for a command whose exit codes have another meaning.

@@ -4,15 +4,13 @@ import asyncio
 import os
 from collections.abc import Awaitable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base import resident
 from cortex.base.system import invocation
 from cortex.errors import Unavailable
 from cortex.ops.operation import Operation, Request
 from cortex.settings import Settings
-
-T = TypeVar("T")
 
 # A store without these fields is safe to repeat, because the second one is detected as a duplicate.
 _UNREPEATABLE_FIELDS = ("key", "replaces", "valid_from", "valid_until", "at")
@@ -52,7 +50,7 @@ def _admit_verification(settings: Settings) -> None:
         current.accept(files)
 
 
-async def await_interruptibly(work: Awaitable[T]) -> T:
+async def await_interruptibly[T](work: Awaitable[T]) -> T:
     """Await `work`. Raise RunLocally if the client of a forwarded command disconnects, for example on Ctrl-C."""
     loop = asyncio.get_running_loop()
     task = asyncio.current_task()

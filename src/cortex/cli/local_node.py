@@ -48,7 +48,7 @@ def add_member_secret(settings: Settings, operation: Operation) -> Settings:
     return settings if node is None else structs.replace(settings, url=node.url, key=Secret(node.secret))
 
 
-def offer_node_url(settings: Settings, added: "AddedPerson") -> "AddedPerson":
+def offer_node_url(settings: Settings, added: AddedPerson) -> AddedPerson:
     """Offer a new person the address of this database's server, if it runs."""
     from cortex.ops.node.people_adding import offer_url  # no other command needs it
 
@@ -78,7 +78,7 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
     return request if declared.local_server else None
 
 
-def _may_be_private(settings: Settings, request: "StoreFact | StoreFacts") -> bool:
+def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool:
     if getattr(request, "private", False) or private_record.find_loss(settings):
         return True
     if not settings.private_db.exists():

@@ -195,7 +195,7 @@ def schedule_backups(settings: Settings) -> AbstractContextManager[None]:
     return backup_schedule.schedule_backups(settings)
 
 
-async def start_learning(memory: "App | PostgresStore", settings: Settings, stack: AsyncExitStack) -> None:
+async def start_learning(memory: App | PostgresStore, settings: Settings, stack: AsyncExitStack) -> None:
     if settings.serve_learn != "off":
         from cortex.client.background_learning import learn_in_server  # other servers never import it
 

@@ -68,7 +68,7 @@ class _ProgressBars:
             if self._bars is not None:
                 self._bars.stop()
 
-    def _start(self) -> "Bars":
+    def _start(self) -> Bars:
         from rich.console import Console
         from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeElapsedColumn
         from rich.progress import Progress as Bars

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import click
 import msgspec
@@ -45,7 +45,6 @@ if TYPE_CHECKING:
     from cortex.ops.node.people_adding import AddedPerson
     from cortex.ops.sync.hub import SetHub
 
-R = TypeVar("R", bound=Struct)
 
 USER_ID_HINT = "check the user's id, which must match exactly, and --user-prefix; a listed name needs --user-project"
 MERGE_SESSION = PartSlot[Callable[[Callable[[Request[Any]], Struct], Request[Any], Globals], Struct]]("session merge")
@@ -126,7 +125,7 @@ def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) ->
     return print_result(result, as_json=options.json, to_stderr=to_stderr, paged=options.paged, full=options.full)
 
 
-def _confirm_hub(settings: Settings, request: "SetHub") -> bool:
+def _confirm_hub(settings: Settings, request: SetHub) -> bool:
     """At a terminal, ask before projects leave for the first time. A running agent would sync them at once."""
     if request.dry_run or settings.url is not None or settings.hub_file.exists() or not terminal.is_interactive():
         return True
@@ -173,7 +172,7 @@ def _print_empty(result: Struct, options: Globals) -> int:
     return exit_codes.DONE
 
 
-def call_operation(settings: Settings, request: Request[R]) -> R:
+def call_operation[R: Struct](settings: Settings, request: Request[R]) -> R:
     """Run a request on the configured database or server, and return the response without printing it."""
     return cast("R", _dispatch(settings, BY_REQUEST[type(request)], request, _Stream()))
 
@@ -249,7 +248,7 @@ def _dispatch(
 
 
 def _import_with_local_server(
-    settings: Settings, operation: Operation, request: "ImportFiles", stream: _Stream
+    settings: Settings, operation: Operation, request: ImportFiles, stream: _Stream
 ) -> Struct:
     """Read the files in this process, where their paths are valid, and let the server embed the facts."""
     from cortex.ops.search.embed import EmbedFacts  # no other command needs it
@@ -308,7 +307,7 @@ def _find_unasked_server(settings: Settings, project: str) -> str | None:
     return connection.url
 
 
-def _note_known_facts(settings: Settings, briefing: "Briefing", project: str | None) -> list[str]:
+def _note_known_facts(settings: Settings, briefing: Briefing, project: str | None) -> list[str]:
     """Say which facts a client has without a hook. Without a `project`, they are not those of the current folder."""
     if project is None:
         return []

@@ -238,7 +238,7 @@ def _check_history(bound: Settings, project: str, *, is_away: bool) -> ShownHist
     )
 
 
-def _count_hidden(settings: Settings, connections: Sequence["Connection"]) -> int:
+def _count_hidden(settings: Settings, connections: Sequence[Connection]) -> int:
     with _read_database(settings) as tx:
         names = [str(name) for (name,) in tx.execute("SELECT name FROM project")]
         bound = tuple(name for name in names if any(connection.binds(name) for connection in connections))

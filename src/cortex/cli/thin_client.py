@@ -61,7 +61,7 @@ def is_forwardable(argv: list[str]) -> bool:
     return first in FORWARDED[""].split() or (bool(first) and second in FORWARDED.get(first, "").split())
 
 
-def describe_process() -> "tuple[Any, ...]":
+def describe_process() -> tuple[Any, ...]:
     """Return the process-wide state that must match between a client and the resident process."""
     home = os.environ.get("HOME"), os.environ.get("USERPROFILE")
     return *home, time.tzname, time.timezone, time.altzone, sys.getfilesystemencoding()
@@ -107,7 +107,7 @@ class _Exchange:
         self._connection: Channel | None = None
         self._bars: tuple[ExitStack, Progress] | None = None
 
-    def run(self) -> "tuple[Any, ...] | None":
+    def run(self) -> tuple[Any, ...] | None:
         """Return the final message, or None if no resident process is running."""
         if (home := _find_home(self._argv)) is None:
             return None
@@ -141,13 +141,13 @@ class _Exchange:
         if self._bars is not None:
             self._bars[0].close()
 
-    def _receive(self, connection: "Channel") -> bytes:
+    def _receive(self, connection: Channel) -> bytes:
         waiting = HOOK_ACCEPT_SECONDS if self.is_hook else ACCEPT_SECONDS
         if not connection.poll(SILENCE_SECONDS if self.is_accepted else waiting):
             raise TimeoutError
         return connection.recv_bytes()
 
-    def _send_input(self, connection: "Channel", bytes_max: int, seconds: float) -> None:
+    def _send_input(self, connection: Channel, bytes_max: int, seconds: float) -> None:
         self.input = _PendingInput(bytes_max)
         # If the input does not end, the hook times out and may already have closed the connection, so send nothing.
         if (data := self.input.wait(seconds)) is not None:
@@ -184,7 +184,7 @@ class _PendingInput(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
-    def readinto(self, buffer: "Any") -> int:
+    def readinto(self, buffer: Any) -> int:
         with self._reading:
             count = min(len(buffer), len(self._data))
             buffer[:count] = self._data[:count]
@@ -212,7 +212,7 @@ def _find_home(argv: list[str]) -> str | None:
     return None if "$" in home or "%" in home else os.path.expanduser(home)
 
 
-def _describe_invocation() -> "dict[str, Any]":
+def _describe_invocation() -> dict[str, Any]:
     try:
         columns = os.get_terminal_size(1).columns
     except OSError:
@@ -239,7 +239,7 @@ def _probe_path(path: str) -> tuple[int, int]:
     return identify_path(path)
 
 
-def _launch_commands(launches: "list[Any]") -> None:
+def _launch_commands(launches: list[Any]) -> None:
     from contextlib import suppress  # few hooks start a process
 
     from cortex.integrations.hooks.background import launch_command
@@ -249,7 +249,7 @@ def _launch_commands(launches: "list[Any]") -> None:
             launch_command(*launch)
 
 
-def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> "NoReturn":
+def _exit_with(code: int, output: list[tuple[str, bytes]], *, is_hook: bool) -> NoReturn:
     """Write the output and exit. If the write fails, exit as the command would have when run locally."""
     for name, data in output:
         if name == "stderr":

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from msgspec import Struct
 
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from cortex.learning.model import LearnReport
     from cortex.retrieval.embed.embedder import Embedder
 
-R = TypeVar("R", bound=Struct)
-T = TypeVar("T")
 
 _URL = re.compile("https?://", re.IGNORECASE)
 
@@ -114,14 +112,14 @@ class Cortex(Methods):
         # Opening waits for locks, which must not block the caller's event loop.
         return self._lifetime.app or await asyncio.to_thread(self._lifetime.open)
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         """Run any request and return the complete response."""
         app = await self._open_app()
         if isinstance(app, App):
             return await app.call(request)
         return await app.call(request, progress=self._progress)
 
-    async def _call_in(self, project: str, request: Request[R]) -> R:
+    async def _call_in[R: Struct](self, project: str, request: Request[R]) -> R:
         """Run a request as a caller whose default project is `project`."""
         app = await self._open_app()
         if (learner := self._lifetime.learner) and isinstance(request, AddUserMessages):
@@ -225,7 +223,7 @@ class SyncCortex(SyncMethods):
     add = make_blocking(Cortex.add)
     learn = make_blocking(Cortex.learn)
 
-    def call(self, request: Request[R]) -> R:
+    def call[R: Struct](self, request: Request[R]) -> R:
         """Run any request and return the complete response."""
         return self._run(partial(self._memory.call, request))
 
@@ -233,7 +231,7 @@ class SyncCortex(SyncMethods):
         """Return the view of one user of your application. See `Cortex.for_user`."""
         return SyncUserMemory(self._memory.for_user(id, prefix, project=project), self._run)
 
-    def _run(self, work: Callable[[], Awaitable[T]]) -> T:
+    def _run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run an async function that uses the async memory, and wait for its result."""
         return self._lifetime.run(work)
 

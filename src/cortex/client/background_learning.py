@@ -35,7 +35,7 @@ def choose_model(settings: Settings, function: Callable[[str], Any] | None) -> A
 
 
 @asynccontextmanager
-async def learn_in_server(memory: "App | PostgresStore", settings: Settings) -> AsyncIterator[None]:
+async def learn_in_server(memory: App | PostgresStore, settings: Settings) -> AsyncIterator[None]:
     """Learn on the running event loop until the block ends."""
     learner = BackgroundLearner(partial(_find_site, memory), choose_model(settings, None), settings)
     task = asyncio.create_task(learner.run())
@@ -70,7 +70,7 @@ class ProgramLearner:
     def enter_parent(self) -> None:
         self._has_handed_over = not self._is_in_use
 
-    def enter_child(self) -> "ProgramLearner | None":
+    def enter_child(self) -> ProgramLearner | None:
         return None if self._is_in_use else ProgramLearner(self._open_memory, self._settings, self._model)
 
     def close(self) -> None:
@@ -95,7 +95,7 @@ class ProgramLearner:
         return await _find_site(await asyncio.to_thread(self._open_memory))
 
 
-async def _find_site(memory: "App | PostgresStore") -> LearningSite | None:
+async def _find_site(memory: App | PostgresStore) -> LearningSite | None:
     if not isinstance(memory, App):
         return LearningSite(
             memory.learning, lambda user, asked: memory.call(asked, replace(memory.caller, project=user))

@@ -4,12 +4,11 @@ import difflib
 import inspect
 from collections.abc import Callable
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 # The number of characters of an unknown method name that are used to find a suggestion.
 METHOD_NAME_CHARS = 60
 
-T = TypeVar("T")
 
 _METHODS = {
     "get": "show(id)",
@@ -36,7 +35,7 @@ _SYNONYMS = {
 _EXPLAINED_METHODS = ("add", "store", "search", "recall", "list_facts", "revise")
 
 
-def explain_wrong_calls(cls: type[T]) -> type[T]:
+def explain_wrong_calls[T](cls: type[T]) -> type[T]:
     """Add hints to a class's errors for unknown methods and arguments. Type checkers still report both."""
     methods = {name: _explain_arguments(getattr(cls, name)) for name in _EXPLAINED_METHODS}
     methods["__getattr__"] = _refuse_method

@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Self, cast
 from urllib.parse import urlsplit
 
 import httpx2
@@ -70,7 +70,6 @@ CLIENT_QUIET_SECONDS = 1
 # A long-running client asks the server for renamed projects this often.
 CLIENT_RENAMES_SECONDS = 60
 
-R = TypeVar("R", bound=Struct)
 
 _CHECK_SERVER = "check that the server is running and that the URL is correct"
 _CHECK_EFFECT = "check whether the request took effect before retrying"
@@ -151,7 +150,7 @@ class Client:
     def project(self) -> str:
         return self._project
 
-    def for_project(self, project: str) -> "Client":
+    def for_project(self, project: str) -> Client:
         """Return a client with another default project, which uses only the server. It shares the connections."""
         client = copy.copy(self)
         vars(client).update(
@@ -162,7 +161,7 @@ class Client:
         )
         return client
 
-    def for_connection(self, connection: Connection) -> "Client":
+    def for_connection(self, connection: Connection) -> Client:
         """Return a new client with another connection's credentials."""
         settings = apply_connection(self._settings, connection)
         return Client(settings, settings.home, face=self._face, project=connection.projects[0])
@@ -180,7 +179,7 @@ class Client:
         if self._private_app is not None:
             await asyncio.to_thread(self._private_app.close)
 
-    async def call(
+    async def call[R: Struct](
         self,
         request: Request[R],
         *,
@@ -216,7 +215,7 @@ class Client:
         run = partial(_run_with_fallback, backend, operation, checked)
         return cast("R", await (run() if self._witness is None else self._witness.run_call(operation, checked, run)))
 
-    async def _call_for_user(self, operation: Operation, request: Request[R]) -> R:
+    async def _call_for_user[R: Struct](self, operation: Operation, request: Request[R]) -> R:
         """Send a user operation. If the server lacks it, run it here, which sends the general requests behind it."""
         if operation.request not in self._unsupported:
             try:
@@ -231,7 +230,7 @@ class Client:
         # A user operation uses only the method `call` of its context.
         return cast("R", await operation.run(cast("Context", self.for_project(project)), request))
 
-    async def _resolve_aliases(
+    async def _resolve_aliases[R: Struct](
         self, operation: Operation, request: Request[R], private: Context | None
     ) -> tuple[Caller, Request[R]]:
         """Use a renamed project's new name, to which its private facts and followed sources have moved."""
@@ -286,7 +285,7 @@ class Client:
         # `open_private_app` sets the project explicitly, which would turn off preference detection.
         return replace(context, settings=structs.replace(context.settings, project=self._settings.project))
 
-    async def send_request(
+    async def send_request[R: Struct](
         self,
         request: Request[R],
         *,
@@ -471,7 +470,7 @@ def _advise_on_silence(operation: Operation) -> str:
     return _CHECK_SERVER if operation.effect == "read" else _CHECK_EFFECT
 
 
-async def _run_with_fallback(backend: ServerBackend, operation: Operation, request: Request[R]) -> R:
+async def _run_with_fallback[R: Struct](backend: ServerBackend, operation: Operation, request: Request[R]) -> R:
     """Run the pipeline. In an outage, answer from this machine if the caller accepts a partial result."""
     reading = PARTIAL_READ.get()
     if reading is None or not reading.is_open:

@@ -32,7 +32,7 @@ def build_bearer_header(secret: str) -> dict[str, str]:
     return {"authorization": f"Bearer {secret!s}"}
 
 
-def find_sign_in(settings: Settings) -> "SavedSignIn | None":
+def find_sign_in(settings: Settings) -> SavedSignIn | None:
     """Return the sign-in whose access token must be added to each request, or None for an API key."""
     if settings.url is None or not _is_signed_in(settings):
         return None

@@ -51,7 +51,7 @@ async def make_target(app: App | Client) -> LearnTarget:
 
 
 async def learn_in_view(
-    app: "OpenMemory", call: Run, user: str, function: Callable[[str], Any] | None
+    app: OpenMemory, call: Run, user: str, function: Callable[[str], Any] | None
 ) -> UserLearnReport:
     settings = app.current_context().settings if isinstance(app, App) else app.settings
     return await learn_from_messages(call, user, choose_application_model(settings, function).ask)

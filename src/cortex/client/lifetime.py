@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
-from typing import TYPE_CHECKING, Any, NoReturn, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from msgspec import structs
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from cortex.postgres.store import PostgresStore
     from cortex.retrieval.embed.embedder import Embedder
 
-    OpenMemory: TypeAlias = App | Client | PostgresStore
+    type OpenMemory = App | Client | PostgresStore
 
 # This many synchronous calls run on their callers' threads at once. Further calls share one background loop.
 BLOCKING_LOOPS_MAX = 8
@@ -38,9 +38,8 @@ EXIT_WAIT_SECONDS = 10
 # The number of frames from a warning to the code that called `cortex.open`.
 _OPEN_CALLER_DEPTH = 5
 
-T = TypeVar("T")
 # A function from a prompt to the reply, or True for the model in the settings.
-LearnOption: TypeAlias = Callable[[str], str | Awaitable[str]] | bool
+type LearnOption = Callable[[str], str | Awaitable[str]] | bool
 
 # Maps each setting to the `Cortex` argument that sets it, for use in error messages.
 _ARGUMENT_LABELS = {name: f"argument {'path' if name == 'db' else name}" for name in Settings.__struct_fields__}
@@ -50,7 +49,7 @@ class MemoryLifetime:
     """The resources behind one `Cortex`. Every method may be called from any thread."""
 
     def __init__(
-        self, flags: dict[str, Any], progress: Progress, embedder: "Embedder | None", learn: LearnOption = False
+        self, flags: dict[str, Any], progress: Progress, embedder: Embedder | None, learn: LearnOption = False
     ) -> None:
         self._flags = flags
         self._learn = learn
@@ -86,7 +85,7 @@ class MemoryLifetime:
         self._idle_loops: list[BlockingLoop | None] = [None] * BLOCKING_LOOPS_MAX
         self.learner = self.learner and self.learner.enter_child()
 
-    def open(self) -> "OpenMemory":
+    def open(self) -> OpenMemory:
         """Return this process's app or client, opening it if needed. Raises Invalid after `close`."""
         if (app := self.app) is not None:
             return app
@@ -126,7 +125,7 @@ class MemoryLifetime:
             with suppress(RuntimeError):  # the process is exiting, which closes it too
                 _thread.start_new_thread(self.close, ())
 
-    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+    def run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work` and wait for it. For a database it runs on this thread, which saves the thread switches."""
         if self.open() is self._client or has_running_loop():
             return self._run_in_background(work)
@@ -152,7 +151,7 @@ class MemoryLifetime:
         except IndexError:
             return None
 
-    def _run_in_background(self, work: Callable[[], Awaitable[T]]) -> T:
+    def _run_in_background[T](self, work: Callable[[], Awaitable[T]]) -> T:
         if self._thread.is_current():
             raise Invalid("cannot call the memory from one of its own callbacks", "make the call afterwards")
 
@@ -184,12 +183,12 @@ class MemoryLifetime:
         model = choose_model(settings, None if isinstance(self._learn, bool) else self._learn)
         self.learner = self.learner or ProgramLearner(self.open, settings, model)
 
-    def _open_backend(self, settings: Settings) -> "OpenMemory":
+    def _open_backend(self, settings: Settings) -> OpenMemory:
         if settings.postgres_url is not None:
             return self._open_postgres(settings)
         return self._open_local(settings) if settings.url is None else self._open_client(settings)
 
-    def _open_postgres(self, settings: Settings) -> "PostgresStore":
+    def _open_postgres(self, settings: Settings) -> PostgresStore:
         from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
 
         embedder = self._embedder
@@ -206,7 +205,7 @@ class MemoryLifetime:
             embedder = temporary_memory.find_model(settings)
         return open_routed_app(settings, face="python", progress=self._progress, embedder=embedder)
 
-    def _open_client(self, settings: Settings) -> "Client":
+    def _open_client(self, settings: Settings) -> Client:
         if self._embedder is not None:
             raise Invalid(
                 "cannot use an embedder with a server URL: the server has its own", "remove the embedder argument"

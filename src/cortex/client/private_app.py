@@ -4,7 +4,6 @@ import asyncio
 import tempfile
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -15,8 +14,6 @@ from cortex.memory.projects import private_record
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
 from cortex.settings import Settings
-
-R = TypeVar("R", bound=Struct)
 
 
 class NodeApp(App):
@@ -33,7 +30,7 @@ class NodeApp(App):
         self._reopening = asyncio.Lock()
         super().__init__(self._open())
 
-    async def call(self, request: Request[R], *, context: Context | None = None) -> R:
+    async def call[R: Struct](self, request: Request[R], *, context: Context | None = None) -> R:
         context = context or self.context
         project = context.caller.project
         folder = context.caller.folder

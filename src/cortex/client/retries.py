@@ -3,7 +3,6 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 import httpx2
 
@@ -25,8 +24,8 @@ BALANCER_COOKIE = "cortex-node"
 
 UNSENT_ERRORS = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
 
-StatusAndBody: TypeAlias = tuple[int, bytes]
-Sender: TypeAlias = Callable[[], Awaitable[StatusAndBody]]
+type StatusAndBody = tuple[int, bytes]
+type Sender = Callable[[], Awaitable[StatusAndBody]]
 
 # Every member recognizes the Idempotency-Key of these writes. Other keys are known only to the member that got them.
 _APPLIED_ONCE_IN_CLUSTER = (StoreFact, StoreFacts, AddUserMessages, CastVote, CastVotes)

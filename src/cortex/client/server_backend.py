@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Protocol, cast
 
 from msgspec import Struct, structs
 
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from cortex.ops.verification.run import VotesReport
     from cortex.ops.votes.log import VerifyVotes
 
-R = TypeVar("R", bound=Struct)
 
 _REVIEW_NOTE = "The server runs an older Cortex, so shared facts whose path or script is gone are not listed."
 
@@ -59,10 +58,10 @@ class ServerClient(Protocol):
     def settings(self) -> Settings:
         """The client's settings."""
 
-    async def call(self, request: Request[R], *, private: Context | None) -> R:
+    async def call[R: Struct](self, request: Request[R], *, private: Context | None) -> R:
         """Run a request through the pipeline."""
 
-    async def send_request(
+    async def send_request[R: Struct](
         self,
         request: Request[R],
         *,
@@ -90,10 +89,10 @@ class ServerBackend:
         self._emit = emit
         self._private = private
 
-    def call(self, request: Request[R], /) -> Awaitable[R]:
+    def call[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self.client.call(request, private=self._private)
 
-    def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
+    def run_shared[R: Struct](self, operation: Operation, request: Request[R]) -> Awaitable[R]:
         step = operation.remote.on_client
         if step is None or (step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state):
             return self.send_unchanged(request)
@@ -101,10 +100,10 @@ class ServerBackend:
             return self.send_unchanged(request)
         return cast("Awaitable[R]", _STEPS[step](self, request))
 
-    def send(self, request: Request[R], /) -> Awaitable[R]:
+    def send[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self.run_shared(BY_REQUEST[type(request)], request)
 
-    def send_unchanged(self, request: Request[R], /) -> Awaitable[R]:
+    def send_unchanged[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self.client.send_request(request, progress=self.progress, emit=self._emit)
 
     def has_private(self) -> bool:
@@ -136,19 +135,19 @@ class ServerBackend:
         """Do nothing. The client has followed them already, because they decide the request's project."""
 
 
-async def _list_activity(backend: ServerBackend, request: "ListActivity") -> "Activity":
+async def _list_activity(backend: ServerBackend, request: ListActivity) -> Activity:
     from cortex.client import activity
 
     return await activity.merge_activity(backend.settings, backend.call, backend.send_unchanged, request)
 
 
-async def _read_status(backend: ServerBackend, request: "ReadStatus") -> "Status":
+async def _read_status(backend: ServerBackend, request: ReadStatus) -> Status:
     from cortex.client import activity
 
     return await activity.add_local_clients(backend.settings, await backend.send_unchanged(request))
 
 
-async def _diagnose(backend: ServerBackend, request: "Diagnose") -> "Diagnosis":
+async def _diagnose(backend: ServerBackend, request: Diagnose) -> Diagnosis:
     """Let the command go on to this machine's checks if the API key may not check the server's database."""
     from cortex.ops.node.doctor import Diagnosis
 
@@ -160,27 +159,27 @@ async def _diagnose(backend: ServerBackend, request: "Diagnose") -> "Diagnosis":
     return Diagnosis(ok=True, checks=[])
 
 
-async def _back_up(backend: ServerBackend, request: "Backup") -> "BackedUp":
+async def _back_up(backend: ServerBackend, request: Backup) -> BackedUp:
     from cortex.client import backups
 
     return await backups.back_up(backend.settings, request, backend.send_unchanged)
 
 
-async def _enable_private(backend: ServerBackend, request: "EnablePrivate") -> "PrivateFile":
+async def _enable_private(backend: ServerBackend, request: EnablePrivate) -> PrivateFile:
     from cortex.ops.private.enable import enable_for_client
 
     was_lost = private_record.accept_loss(backend.settings)
     return await enable_for_client(backend.settings, await backend.client.open_private(), request, was_lost=was_lost)
 
 
-async def _refuse_share(_backend: ServerBackend, request: "SharePrivate") -> "SharedFacts":
+async def _refuse_share(_backend: ServerBackend, request: SharePrivate) -> SharedFacts:
     """Refuse to share without a private database. With one, the request's route handles it."""
     from cortex.ops.private.sharing import refuse_unknown
 
     refuse_unknown(request.ids[0])
 
 
-async def _import_files(backend: ServerBackend, request: "ImportFiles") -> "ImportReport":
+async def _import_files(backend: ServerBackend, request: ImportFiles) -> ImportReport:
     from cortex.client.imports import import_into_node
 
     settings = backend.settings if backend.client.has_own_state else None
@@ -189,12 +188,12 @@ async def _import_files(backend: ServerBackend, request: "ImportFiles") -> "Impo
     )
 
 
-async def _end_documents(backend: ServerBackend, request: "EndDocuments") -> "ImportedDocuments":
+async def _end_documents(backend: ServerBackend, request: EndDocuments) -> ImportedDocuments:
     """Leave out `private=False`, because an older server does not know the field."""
     return await backend.send_unchanged(structs.replace(request, private=request.private or None))
 
 
-async def _invite(backend: ServerBackend, request: "AddPerson") -> "AddedPerson":
+async def _invite(backend: ServerBackend, request: AddPerson) -> AddedPerson:
     """Offer the URL of this connection, because a server may not know its own."""
     from cortex.ops.node.people_adding import offer_url
 
@@ -202,21 +201,21 @@ async def _invite(backend: ServerBackend, request: "AddPerson") -> "AddedPerson"
     return offer_url(added, str(backend.settings.url), "connection", has_ca=backend.settings.url_ca is not None)
 
 
-async def _list_episodes(backend: ServerBackend, request: "ListEpisodes") -> "EpisodeList":
+async def _list_episodes(backend: ServerBackend, request: ListEpisodes) -> EpisodeList:
     """Locate the path here, because the server does not know the caller's worktree."""
     place = request.at and backend.caller.locate_place(request.at)
     return await backend.send_unchanged(structs.replace(request, at=place))
 
 
-async def _recall(backend: ServerBackend, request: "Recall") -> "Briefing":
+async def _recall(backend: ServerBackend, request: Recall) -> Briefing:
     from cortex.client.older_briefings import apply_scopes
 
     return apply_scopes(await backend.send_unchanged(request), backend.caller.find_subfolder(), request.query or "")
 
 
 async def _review(
-    backend: ServerBackend, request: "ListReview | DecideReview | ProposeReview"
-) -> "ReviewQueue | ReviewOutcome":
+    backend: ServerBackend, request: ListReview | DecideReview | ProposeReview
+) -> ReviewQueue | ReviewOutcome:
     """Send a review request. If an older server rejects its `gone` names, repeat it without them."""
     from cortex.ops.review.model import ListReview
 
@@ -231,19 +230,19 @@ async def _review(
     return await backend.send_unchanged(request)
 
 
-async def _verify(backend: ServerBackend, request: "VerifyLedger") -> "Verification":
+async def _verify(backend: ServerBackend, request: VerifyLedger) -> Verification:
     from cortex.client.history import verifying
 
     return await verifying.verify_ledger(cast("HistoryClient", backend.client), backend.send_unchanged(request))
 
 
-async def _verify_votes(backend: ServerBackend, request: "VerifyVotes") -> "VotesReport":
+async def _verify_votes(backend: ServerBackend, request: VerifyVotes) -> VotesReport:
     from cortex.client.history import verifying
 
     return await verifying.add_own_check(cast("HistoryClient", backend.client), await backend.send_unchanged(request))
 
 
-async def _accept(backend: ServerBackend, request: "AcceptLedger") -> "Verification":
+async def _accept(backend: ServerBackend, request: AcceptLedger) -> Verification:
     from cortex.client.history import verifying
 
     if backend.client.is_for_model:
@@ -251,7 +250,7 @@ async def _accept(backend: ServerBackend, request: "AcceptLedger") -> "Verificat
     return await verifying.accept_ledger(cast("HistoryClient", backend.client))
 
 
-async def _sign(backend: ServerBackend, request: Request[R]) -> R:
+async def _sign[R: Struct](backend: ServerBackend, request: Request[R]) -> R:
     from cortex.client.signing import sign_and_send
 
     response = await sign_and_send(backend.client.sending_settings, backend.client.send_request, request)

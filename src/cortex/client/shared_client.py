@@ -1,7 +1,7 @@
 """A REST client that callers on any thread and any event loop can share."""
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -10,9 +10,6 @@ from cortex.client.client import Client
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
 from cortex.settings import Settings
-
-R = TypeVar("R", bound=Struct)
-T = TypeVar("T")
 
 
 class SharedClient(Client):
@@ -25,11 +22,11 @@ class SharedClient(Client):
         super().__init__(settings, project=parent.project if parent else None)
         self._thread = thread
 
-    async def call(self, request: Request[R], **options: Any) -> R:
+    async def call[R: Struct](self, request: Request[R], **options: Any) -> R:
         return await self._run(super().call(request, **options))
 
     async def open_private(self) -> Context:
         return await self._run(super().open_private())
 
-    async def _run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def _run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return await (work if self._thread.is_current() else self._thread.run(work))

@@ -23,7 +23,7 @@ _DEFAULTS = {"project": "default", "code_worker": "off"}
 _EMBEDDER_PREFIX = f"{ENVIRONMENT_PREFIX}EMBEDDER_"
 
 # The loaded models, by folder. Loading one takes longer than most tests.
-_models: dict[Path, "Embedder"] = {}
+_models: dict[Path, Embedder] = {}
 
 
 def make_settings(flags: Mapping[str, Any], labels: Mapping[str, str], cleanup: ExitStack) -> Settings:
@@ -49,5 +49,5 @@ def keep_model(context: Context) -> None:
         _models[model_files.locate_model(context.settings)] = model
 
 
-def find_model(settings: Settings) -> "Embedder | None":
+def find_model(settings: Settings) -> Embedder | None:
     return _models.get(model_files.locate_model(settings)) if settings.embedder_kind == "local" else None

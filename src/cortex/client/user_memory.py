@@ -3,7 +3,7 @@
 # ruff: noqa: A002  # The arguments are the requests' fields, and are passed on through `locals()`.
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import UNSET, Struct, UnsetType
 
@@ -29,8 +29,6 @@ from cortex.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
 from cortex.ops.users.operations import export_all
 from cortex.server.headers import USER_VIEW_PREFIX
 
-R = TypeVar("R", bound=Struct)
-
 
 class PagedFacts(list[Fact]):
     """A list of facts. `next` is the `cursor` of the next page, or None on the last."""
@@ -52,7 +50,7 @@ class UserMemory:
         self._open_app = open_app
         self._call_in = call_in
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         """Run any request within this user's facts, and return the complete response."""
         try:
             response: R = await self._call_in(self.project, request)
@@ -62,7 +60,7 @@ class UserMemory:
             raise Unavailable("the server's version of Cortex cannot keep users apart", "upgrade the server") from None
         return response
 
-    def _run_as_user(self, kind: Callable[..., Request[R]], arguments: dict[str, Any]) -> Awaitable[R]:
+    def _run_as_user[R: Struct](self, kind: Callable[..., Request[R]], arguments: dict[str, Any]) -> Awaitable[R]:
         """Run a user operation. The project's name stands for the id, which therefore never leaves this process."""
         return self.call(kind(user=self.project, **_drop_unset(arguments)))
 

@@ -3,15 +3,12 @@
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from cortex.base.progress import Progress
 from cortex.code.jobs import CodeSettings, JobCaller
 from cortex.code.residents import Report, Resident, ResidentPool, ResidentSlot
 
 __all__ = ["JobCancelled", "JobContext", "Resident"]
-
-T = TypeVar("T", bound=Resident)
 
 
 class JobCancelled(BaseException):
@@ -44,7 +41,7 @@ class JobContext:
         self.send_progress(done, total, label)
 
     @contextmanager
-    def use(self, key: Hashable, open_resident: Callable[[], T]) -> Iterator[T]:
+    def use[T: Resident](self, key: Hashable, open_resident: Callable[[], T]) -> Iterator[T]:
         """Lock and yield the cached resource for `key`, opening it on first use. The lock is reentrant."""
         with self.residents.hold(key, self._report_wait) as slot:
             self._slots.append(slot)

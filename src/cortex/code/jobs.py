@@ -6,14 +6,12 @@ Modules that define jobs and results import nothing heavy, since every calling p
 import functools
 import typing
 from pathlib import Path
-from typing import Annotated, Any, ClassVar, TypeVar
+from typing import Annotated, Any, ClassVar
 
 from msgspec import Meta, Struct
 
 from cortex.base.project_patterns import MixedAccess, match_globs, to_glob
 from cortex.base.request_base import PlaceName, Request
-
-R = TypeVar("R", bound=Struct)
 
 WorkspaceField = Annotated[PlaceName, Meta(description="Workspace (default: that of the current folder).")]
 TreeField = Annotated[
@@ -22,7 +20,7 @@ TreeField = Annotated[
 ]
 
 
-class Job(Request[R], frozen=True, kw_only=True):
+class Job[R: Struct](Request[R], frozen=True, kw_only=True):
     """The base of every job, generic in its result. The docstring of a job is the help of its operation."""
 
     # True if the job changes more than derived data. Such a job needs the `write` scope and is never retried.
@@ -35,13 +33,13 @@ class Job(Request[R], frozen=True, kw_only=True):
     needs_environment: ClassVar[bool] = False
 
 
-class WorkspaceJob(Job[R], frozen=True, kw_only=True):
+class WorkspaceJob[R: Struct](Job[R], frozen=True, kw_only=True):
     """A job about one workspace."""
 
     workspace: WorkspaceField | None = None
 
 
-class TreeJob(WorkspaceJob[R], frozen=True, kw_only=True):
+class TreeJob[R: Struct](WorkspaceJob[R], frozen=True, kw_only=True):
     """A job about one tree of a workspace."""
 
     tree: TreeField | None = None

@@ -1,16 +1,16 @@
 """The values that describe workspaces and sessions. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.result import Result
 from cortex.code.trees.model import SkippedPath, TreeInfo, Worktree
 
-WorkspaceType: TypeAlias = Literal["python", "rust_cargo", "typescript", "go_modules", "mixed"]
-MergeStrategy: TypeAlias = Literal["auto", "ours", "theirs", "manual", "force"]
-ResolutionChoice: TypeAlias = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
-SessionKind: TypeAlias = Literal["virtual", "folder", "adopted"]
-SessionState: TypeAlias = Literal["active", "merging", "merged", "abandoned", "expired"]
-Isolation: TypeAlias = Literal["snapshot", "read_committed", "serializable"]
+WorkspaceType = Literal["python", "rust_cargo", "typescript", "go_modules", "mixed"]
+MergeStrategy = Literal["auto", "ours", "theirs", "manual", "force"]
+ResolutionChoice = Literal["ours", "theirs", "base", "proposal", "text", "accept"]
+SessionKind = Literal["virtual", "folder", "adopted"]
+SessionState = Literal["active", "merging", "merged", "abandoned", "expired"]
+Isolation = Literal["snapshot", "read_committed", "serializable"]
 
 
 class WorkspaceRecord(Result, frozen=True, kw_only=True):

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar, cast
+from typing import cast
 
 RESIDENTS_MAX = 12
 POLL_SECONDS = 0.05
@@ -37,7 +37,6 @@ class Resident:
         """Release files, threads and child processes. The next job opens the resource again."""
 
 
-T = TypeVar("T", bound=Resident)
 Report = tuple[int, int, str]
 
 
@@ -108,7 +107,7 @@ class ResidentPool:
                 slot.users -= 1
             self.shrink(RESIDENTS_MAX)
 
-    def fill(self, slot: ResidentSlot, open_resident: Callable[[], T]) -> T:
+    def fill[T: Resident](self, slot: ResidentSlot, open_resident: Callable[[], T]) -> T:
         if slot.resident is None:
             slot.resident = open_resident()
             slot.resident.should_yield = self._should_yield

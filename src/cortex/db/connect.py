@@ -9,7 +9,7 @@ import urllib.parse
 import weakref
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import apsw
 
@@ -29,7 +29,7 @@ LOG_PAGES = 8_000
 STATEMENTS = 300
 
 # Domain functions take a `Tx`: a connection with an open transaction.
-Tx: TypeAlias = apsw.Connection
+type Tx = apsw.Connection
 
 APPLICATION_ID = 0x43747831  # "Ctx1" in the file header, which identifies a Cortex database
 
@@ -279,7 +279,7 @@ def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:
             time.sleep(_LOG_POLL_SECONDS)
 
 
-Bindings: TypeAlias = Sequence[Any] | Mapping[str, Any]
+type Bindings = Sequence[Any] | Mapping[str, Any]
 
 
 def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:

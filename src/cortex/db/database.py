@@ -6,7 +6,7 @@ from collections.abc import Callable, Hashable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, ClassVar, TypeVar
+from typing import Any, ClassVar
 
 import apsw
 
@@ -38,9 +38,6 @@ SCRUB_WAIT_MS = 1_000
 SCHEMA_COPIES_MAX = 100
 LOOKUPS_CACHED_MAX = 10_000
 _VERSIONS_PER_CONNECTION = 1 << 32
-
-T = TypeVar("T")
-S = TypeVar("S")
 
 
 class Database:
@@ -92,7 +89,7 @@ class Database:
         vfs: str | None = None,
         pages_kib: int = limits.PAGES_KIB,
         migrations: tuple[migrate.Migration, ...] | None = None,
-    ) -> "Database":
+    ) -> Database:
         """Open `path`, creating or migrating it if needed. An older database is backed up before migration.
 
         Raises Invalid if the file is not a Cortex database, and Corrupt if it is damaged. Raises Unavailable if it is
@@ -120,14 +117,14 @@ class Database:
         pool = Readers(str(path), open_reader, readers)
         return cls(path, open_connection, open_reader, writer, pool, schema_backup, watch)
 
-    async def write(self, run: Callable[[Tx], T]) -> T:
+    async def write[T](self, run: Callable[[Tx], T]) -> T:
         """Run `run` in the writer's next transaction, and return its result after COMMIT.
 
         A write that has started runs to completion even if the caller is cancelled.
         """
         return await self.write_in_scope(nullcontext, run)
 
-    async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
+    async def write_in_scope[S, T](self, scope: Scope[S], run: Callable[[S], T]) -> T:
         """Like `write`, but pass `run` the context that `scope` builds from the transaction.
 
         Consecutive writes in one transaction share the context if they have the same scope. The context is entered
@@ -137,7 +134,7 @@ class Database:
             result: T = await self._writer.submit(run, scope)
         return result
 
-    async def read(self, run: Callable[[Tx], T]) -> T:
+    async def read[T](self, run: Callable[[Tx], T]) -> T:
         """Run `run` on a snapshot that includes all earlier commits from every process."""
         result: T
         with tracing.start_span("database.read"):
@@ -157,12 +154,12 @@ class Database:
                 raise
         return result
 
-    def read_blocking(self, run: Callable[[Tx], T]) -> T:
+    def read_blocking[T](self, run: Callable[[Tx], T]) -> T:
         """Like `read`, for a background thread that has no event loop."""
         result: T = self._readers.submit(run).future.result()
         return result
 
-    async def read_briefly(self, run: Callable[[Tx], T]) -> T:
+    async def read_briefly[T](self, run: Callable[[Tx], T]) -> T:
         """Like `read`, but first try on a server's event loop, where a read of a few milliseconds costs less.
 
         `run` must spend its time in SQLite, which can be interrupted, and must be safe to call twice.
@@ -171,10 +168,10 @@ class Database:
             result: T = await self._brief_reads.try_run(run)
         return await self.read(run) if result is BUSY else result
 
-    async def read_with(self, other: "Database", run: Callable[[Tx, Tx], T]) -> T:
+    async def read_with[T](self, other: Database, run: Callable[[Tx, Tx], T]) -> T:
         """Run `run` on snapshots of this database and `other`. Always nest two databases in the same order."""
         try:
-            result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())  # noqa: SLF001
+            result: T = await self.read(lambda tx: other._readers.submit(partial(run, tx)).future.result())
         except Corrupt:
             await asyncio.to_thread(self.check_structure)  # The error names `other`, whichever of the two is damaged.
             raise
@@ -233,7 +230,7 @@ class Database:
     def _end_round(self) -> None:
         self._round = None, None, None
 
-    def try_read_now(self, lookup: Callable[[Tx], T]) -> T | None:
+    def try_read_now[T](self, lookup: Callable[[Tx], T]) -> T | None:
         """Run a lookup that takes microseconds, such as one row by key. Return None if it would block.
 
         This may be called on the event loop.
@@ -246,7 +243,7 @@ class Database:
             except apsw.Error, Unavailable:
                 return None  # the caller falls back to a normal read, which reports the error
 
-    def try_read_cached(self, lookup: Callable[..., T], *arguments: Hashable) -> T | None:
+    def try_read_cached[T](self, lookup: Callable[..., T], *arguments: Hashable) -> T | None:
         """Like `try_read_now`, but reuse the result of `lookup(tx, *arguments)` for as long as `version` is the same.
 
         The result must be immutable, and must not contain the text of a fact.

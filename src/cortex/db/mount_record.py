@@ -27,7 +27,7 @@ class MountSide(NamedTuple):
     system: str
     device: str
 
-    def shares_locks(self, other: "MountSide") -> bool:
+    def shares_locks(self, other: MountSide) -> bool:
         if self.system == other.system == DISK:
             return True
         is_same_system = self.system == other.system or mounts.UNKNOWN in (self.system, other.system)

@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple
 
 import apsw
 
@@ -40,9 +40,8 @@ TURN_LOCK_WAIT_MS = 50
 _OPERATIONS = metrics.COMMIT_OPERATIONS.labels()
 _SECONDS = metrics.COMMIT_SECONDS.labels()
 
-S = TypeVar("S")
 # A function that builds a context from a transaction. Consecutive operations share that context.
-Scope: TypeAlias = Callable[[Tx], AbstractContextManager[S]]
+type Scope[S] = Callable[[Tx], AbstractContextManager[S]]
 
 
 class WriteJob(NamedTuple):
@@ -51,7 +50,7 @@ class WriteJob(NamedTuple):
     run: Callable[[Any], Any]
     scope: Scope[Any]
     loop: asyncio.AbstractEventLoop
-    future: "asyncio.Future[Any]"
+    future: asyncio.Future[Any]
     # The tracing span of the waiting caller.
     span: Any
 
@@ -112,7 +111,7 @@ class Writer:
         """Start the thread; the connection opens with the first write."""
         self._thread.start()
 
-    def submit(self, run: Callable[[Any], Any], scope: Scope[Any] = nullcontext) -> "asyncio.Future[Any]":
+    def submit(self, run: Callable[[Any], Any], scope: Scope[Any] = nullcontext) -> asyncio.Future[Any]:
         """Queue `run` and return a future that resolves after COMMIT. Call this from an event loop.
 
         Raises Unavailable if the queue is full or closed.
@@ -170,7 +169,7 @@ class Writer:
                 # the next batch, which saves a commit.
                 time.sleep(min(BATCH_GATHER_MS / 1000, (time.monotonic() - started) / 2))
 
-    def _run_batch(self, drain: "_Drain") -> list[JobResult]:
+    def _run_batch(self, drain: _Drain) -> list[JobResult]:
         """Run the batch in one transaction, and retry with savepoints if an operation fails."""
         try:
             try:
@@ -185,7 +184,7 @@ class Writer:
 
     def _run_transaction(
         self,
-        jobs: "Iterator[WriteJob] | list[WriteJob] | _Drain",
+        jobs: Iterator[WriteJob] | list[WriteJob] | _Drain,
         attempt: Callable[[Tx, Iterable[WriteJob]], Iterator[JobResult]],
     ) -> list[JobResult]:
         connection = self._begin()
@@ -325,7 +324,7 @@ class _Drain:
     """An iterator that takes jobs from the queue until the batch reaches its size or time limit."""
 
     def __init__(
-        self, source: "queue.SimpleQueue[WriteJob | None]", first: WriteJob, max_jobs: int, pace: QueuePace
+        self, source: queue.SimpleQueue[WriteJob | None], first: WriteJob, max_jobs: int, pace: QueuePace
     ) -> None:
         self._source = source
         self._pace = pace

@@ -7,7 +7,7 @@ then all memory operations, then episodes and code memory. Imports take most of 
 import functools
 import importlib
 from collections.abc import Callable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
 
@@ -17,7 +17,6 @@ from cortex.parts import PartSlot
 if TYPE_CHECKING:
     from cortex.ops.journal import Command
 
-K = TypeVar("K")
 
 CODE_OPERATIONS = PartSlot[tuple[Operation, ...]]("operations")
 
@@ -48,7 +47,7 @@ def load_everyday_operations() -> tuple[Operation, ...]:
     return (write.store, *searching, read.show, read.list_facts, write.revise)
 
 
-def load_journal_commands() -> "tuple[type[Command[Any]], ...]":
+def load_journal_commands() -> tuple[type[Command[Any]], ...]:
     from cortex.ops.erasure.commands import FactsErased
     from cortex.ops.facts import commands, project_policy, retract_many  # imported late: reads do not need them
 
@@ -91,7 +90,7 @@ def find_output(response: Struct) -> Output | None:
     return _outputs.get(type(response))
 
 
-class OperationIndex(Mapping[K, Operation]):
+class OperationIndex[K](Mapping[K, Operation]):
     """Operations indexed by one attribute. Looking up an unknown key loads more operations."""
 
     def __init__(self, key_of: Callable[[Operation], K]) -> None:

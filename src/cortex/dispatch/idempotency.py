@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from typing import Any, ClassVar, TypeVar, cast
+from typing import Any, ClassVar, cast
 
 import msgspec
 from msgspec import Struct, structs
@@ -45,7 +45,6 @@ REPEAT_KEY_CHARS_MAX = 255
 # How often a retry checks whether another worker has finished the first attempt.
 _POLL_SECONDS = 0.01
 
-R = TypeVar("R")
 
 # The placeholder for a response that must not be saved or might quote a forgotten fact. NULL means that the response is
 # still pending.
@@ -112,7 +111,7 @@ class RequestKey:
         return self.api_key, self.route, self.name
 
     @property
-    def for_mask(self) -> "RequestKey":
+    def for_mask(self) -> RequestKey:
         """The claim under which the private database holds the mask of this attempt's response."""
         return replace(self, name=self.attempt)
 
@@ -231,7 +230,7 @@ class _ClaimingJournal:
         self._ids_from = ids_from
         self._claimed = claimed
 
-    async def commit(self, command: Command[R]) -> R:
+    async def commit[R](self, command: Command[R]) -> R:
         inner: Command[Any] = command
         if (claim := self._ids_from) is not None and isinstance(inner, FactsStored):
             inner = KeyedFactsStored(
@@ -240,7 +239,7 @@ class _ClaimingJournal:
         claimed = _ClaimedCommand(actor=command.actor, at=command.at, inner=inner, on_result=self._claimed)
         return cast("R", await self._own.commit(claimed))
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         def decide_and_claim(tx: Tx) -> Proposal[R]:
             proposal = decide(tx)
 

@@ -87,7 +87,7 @@ def _uses_database(ctx: Context, operation: Operation, request: Request[Struct])
     return bool(ctx.database) and request.opens(operation.file) not in {"unused", "beside"}
 
 
-async def run_locally(ctx: Context, operation: Operation, request: Request[R]) -> R:
+async def run_locally[R: Struct](ctx: Context, operation: Operation, request: Request[R]) -> R:
     """Run a permitted and valid request through the pipeline, on this machine's databases."""
     if _uses_database(ctx, operation, request):
         ctx.database.refuse_replaced()

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable
 from contextlib import AbstractContextManager, nullcontext
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct
 
@@ -18,8 +18,6 @@ from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 
-R = TypeVar("R", bound=Struct)
-
 
 class LocalBackend:
     """The `Backend` for the context of an open database."""
@@ -30,13 +28,13 @@ class LocalBackend:
         self.caller = ctx.caller
         self.local: Context | None = ctx
 
-    def call(self, request: Request[R], /) -> Awaitable[R]:
+    def call[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self._ctx.call(request)
 
-    def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
+    def run_shared[R: Struct](self, operation: Operation, request: Request[R]) -> Awaitable[R]:
         return run_on_database(self._ctx, operation, request)
 
-    def send(self, request: Request[R], /) -> Awaitable[R]:
+    def send[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self.run_shared(BY_REQUEST[type(request)], request)
 
     send_unchanged = send
@@ -67,7 +65,7 @@ class LocalBackend:
                 raise
 
 
-async def run_on_database(ctx: Context, operation: Operation, request: Request[R]) -> R:
+async def run_on_database[R: Struct](ctx: Context, operation: Operation, request: Request[R]) -> R:
     """Run a valid request on the database of `ctx`, which may be the shared or the private one."""
     report_target(ctx.settings, operation)
     request = await spelling.respell_labels(ctx, operation, request)
@@ -86,7 +84,7 @@ async def run_on_database(ctx: Context, operation: Operation, request: Request[R
     return await _run(ctx, operation, request)
 
 
-async def _run(ctx: Context, operation: Operation, request: Request[R]) -> R:
+async def _run[R: Struct](ctx: Context, operation: Operation, request: Request[R]) -> R:
     if sync := ctx.sync.current_loop():
         response = cast("R", await sync.run_operation(ctx, operation, request))
     else:

@@ -2,7 +2,7 @@
 
 import asyncio
 from dataclasses import replace
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct, structs
 
@@ -31,13 +31,11 @@ from cortex.ops.search.search import SearchFacts
 from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.project_detection import USER, check_name
 
-R = TypeVar("R", bound=Struct)
-
 # These reads are useful without the private facts, and say that they are incomplete.
 _PARTIAL_READS = (SearchFacts, Recall, SelectHookFacts)
 
 
-async def route_around(backend: Backend, operation: Operation, request: Request[R], loss: PrivateLoss) -> R:
+async def route_around[R: Struct](backend: Backend, operation: Operation, request: Request[R], loss: PrivateLoss) -> R:
     """Run a request on the shared facts alone, or refuse it."""
     if needs_private_database(loss, request, backend.caller.project):
         raise loss.make_error()

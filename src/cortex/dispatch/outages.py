@@ -1,6 +1,6 @@
 """Reads that answer from this machine while the server is away or rejects the API key."""
 
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct, structs
 
@@ -16,10 +16,10 @@ from cortex.ops.private import exporting, listing
 from cortex.ops.search.recall import Recall
 from cortex.ops.transfer.export import ExportFacts
 
-R = TypeVar("R", bound=Struct)
 
-
-async def read_locally(backend: Backend, operation: Operation, request: Request[R], outage: CortexError) -> R:
+async def read_locally[R: Struct](
+    backend: Backend, operation: Operation, request: Request[R], outage: CortexError
+) -> R:
     """Run a read without the server. Raises `outage` if this machine has no part of the result."""
     if not backend.has_private():
         raise outage
@@ -32,7 +32,7 @@ async def read_locally(backend: Backend, operation: Operation, request: Request[
     return await OperationCall(backend, operation, [hand_over, *steps]).proceed(request)
 
 
-async def _read_private(call: OperationCall, request: Request[R]) -> R:
+async def _read_private[R: Struct](call: OperationCall, request: Request[R]) -> R:
     private = await call.backend.open_private()
     response: Struct
     match request:
@@ -54,7 +54,7 @@ def describe_outage(outage: CortexError) -> str:
     return f"this result is incomplete, and has no facts from the server: {outage}"
 
 
-def mark_incomplete(operation: Operation, request: Struct, response: R, outage: CortexError) -> R:
+def mark_incomplete[R: Struct](operation: Operation, request: Struct, response: R, outage: CortexError) -> R:
     assert operation.remote.outage_flag is not None, "only such operations answer in an outage"
     notes = [describe_outage(outage)]
     marked: Struct = add_notes(response, notes)

@@ -6,7 +6,7 @@ Each step reads the operation's declaration, and imports its code only if it has
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from functools import cache
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from msgspec import Struct
 
@@ -20,10 +20,8 @@ if TYPE_CHECKING:
     from cortex.ops.erasure.requests import ErasureRequest
     from cortex.ops.search.recall import Recall
 
-R = TypeVar("R", bound=Struct)
 
-
-def run_pipeline(backend: Backend, operation: Operation, request: Request[R]) -> Awaitable[R]:
+def run_pipeline[R: Struct](backend: Backend, operation: Operation, request: Request[R]) -> Awaitable[R]:
     """Run a permitted and valid request through the steps that apply to its caller."""
     grant = backend.caller.grant
     if grant.is_user_view:
@@ -32,13 +30,13 @@ def run_pipeline(backend: Backend, operation: Operation, request: Request[R]) ->
     return OperationCall(backend, operation, steps).proceed(request)
 
 
-async def follow_renames(call: OperationCall, request: Request[R]) -> R:
+async def follow_renames[R: Struct](call: OperationCall, request: Request[R]) -> R:
     if call.operation.steps.follows_renames:
         await call.backend.follow_renames(get_project(request) or call.backend.caller.project)
     return await call.proceed(request)
 
 
-def hand_over(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+def hand_over[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Add unfinished work to a briefing. A server leaves that to its client, even on the same machine."""
     if not call.operation.steps.hands_over or call.backend.caller.face not in ("cli", "mcp", "python"):
         return call.proceed(request)
@@ -53,7 +51,7 @@ def hand_over(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     return cast("Awaitable[R]", steps.add_unfinished_work(call, recall))
 
 
-def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+def check_repository[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Check the facts against the caller's clone. An import's own requests are not checked."""
     step = call.operation.steps.repository
     if step is None or is_following_suspended() or call.backend.settings.is_private_file:
@@ -62,14 +60,14 @@ def check_repository(call: OperationCall, request: Request[R]) -> Awaitable[R]:
 
 
 @cache
-def _load_repository_step() -> Callable[[OperationCall, RepositoryStep, Request[R]], Awaitable[R]]:
+def _load_repository_step[R: Struct]() -> Callable[[OperationCall, RepositoryStep, Request[R]], Awaitable[R]]:
     """Import the step once. An `import` statement would cost every cached search a few microseconds."""
     from cortex.repository import steps
 
     return steps.run_step
 
 
-def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+def follow_files[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Import changed files before a read, and update the list of followed files after a change."""
     step = call.operation.following
     if step == "none" or is_following_suspended():
@@ -81,7 +79,7 @@ def follow_files(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     return steps.run_step(call, step, request)
 
 
-def erase(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+def erase[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Hand an erasure to `ops/erasure`, which reaches the private database without a route."""
     if call.operation.steps.removes != "erase":
         return call.proceed(request)
@@ -90,7 +88,7 @@ def erase(call: OperationCall, request: Request[R]) -> Awaitable[R]:
     return cast("Awaitable[R]", erasing.run_erasure(call.backend, cast("ErasureRequest", request)))
 
 
-def route_private(call: OperationCall, request: Request[R]) -> Awaitable[R]:
+def route_private[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Divide a request between the shared facts and the private database. This must be the last step."""
     backend = call.backend
     operation = call.operation

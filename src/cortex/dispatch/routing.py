@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import cache
-from typing import TypeVar, assert_never, cast
+from typing import assert_never, cast
 
 from msgspec import Struct
 
@@ -18,10 +18,8 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Operation, RouteName
 from cortex.ops.private.files import BothFiles
 
-R = TypeVar("R", bound=Struct)
 
-
-async def route_request(backend: Backend, operation: Operation, request: Request[R]) -> R:
+async def route_request[R: Struct](backend: Backend, operation: Operation, request: Request[R]) -> R:
     """Route a request. If the private database turns out to be damaged, run it on the shared facts or refuse it."""
     try:
         return await _route(backend, await backend.open_private(), operation, request)
@@ -102,7 +100,7 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
     return route
 
 
-async def _route(backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
+async def _route[R: Struct](backend: Backend, private: Context, operation: Operation, request: Request[R]) -> R:
     assert operation.steps.removes != "erase", "an erasure has no route, and would send a private id to the server"
     if operation.private.reads_sources and backend.local is None:
         report_target(private.settings, operation)
@@ -135,10 +133,10 @@ async def _pair_databases(backend: Backend, private: Context) -> BothFiles:
     if keeps_user and backend.local is not None:
         backend = LocalBackend(replace(backend.local, hides_user=True))
 
-    def run_on(ctx: Context, request: Request[R]) -> Awaitable[R]:
+    def run_on[R: Struct](ctx: Context, request: Request[R]) -> Awaitable[R]:
         return run_on_database(ctx, BY_REQUEST[type(request)], request)
 
-    def run_routed(request: Request[R]) -> Awaitable[R]:
+    def run_routed[R: Struct](request: Request[R]) -> Awaitable[R]:
         return _route(backend, private, BY_REQUEST[type(request)], request)
 
     return BothFiles(

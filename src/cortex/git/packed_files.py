@@ -10,12 +10,10 @@ from collections.abc import Hashable, ItemsView, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from itertools import chain, filterfalse, groupby, pairwise
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 from weakref import WeakValueDictionary
 
 from cortex.git.model import ComparableFiles, FileEntry
-
-T = TypeVar("T", bound=Hashable)
 
 # Smaller trees use a dict, which is faster.
 PACKED_FILES_MIN = 20_000
@@ -24,7 +22,7 @@ _COMPARED_AT_ONCE = 32
 _shared: WeakValueDictionary[int, Any] = WeakValueDictionary()
 
 
-def share(value: T) -> T:
+def share[T: Hashable](value: T) -> T:
     """Return an equal value that is already in use, if there is one, so that the process holds only one copy."""
     existing: T = _shared.setdefault(hash(value), value)
     return existing if existing == value else value
@@ -89,7 +87,7 @@ class SortedListing:
     def read_range(self, start: int, count: int) -> tuple[tuple[str, ...], bytes]:
         return self.paths[start : start + count], self.records[start * self.width : (start + count) * self.width]
 
-    def list_differing(self, other: "SortedListing") -> Iterator[str]:
+    def list_differing(self, other: SortedListing) -> Iterator[str]:
         ours = theirs = 0
         while ours < len(self.paths) and theirs < len(other.paths):
             if self.read_range(ours, _COMPARED_AT_ONCE) == other.read_range(theirs, _COMPARED_AT_ONCE):
@@ -149,7 +147,7 @@ class PackedFiles(ComparableFiles):
     def items(self) -> ItemsView[str, FileEntry]:
         return _PackedItems(self)
 
-    def copy(self) -> "PackedFiles":
+    def copy(self) -> PackedFiles:
         copied = PackedFiles(self.listing)
         copied.changes = self.changes.copy()
         copied._count = self._count
@@ -178,7 +176,7 @@ class _PackedItems(ItemsView[str, FileEntry]):
         yield from ((path, entry) for path, entry in changes.items() if entry)
 
 
-TreeFiles: TypeAlias = dict[str, FileEntry] | PackedFiles
+type TreeFiles = dict[str, FileEntry] | PackedFiles
 
 
 def collect_files(items: Iterable[tuple[str, FileEntry]]) -> TreeFiles:

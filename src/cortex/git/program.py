@@ -159,7 +159,7 @@ class Git:
             elif (submodule := self._find_submodule(path)) and submodule.find_commit(blob):
                 yield from ((f"{path}/{inner}", entry) for inner, entry in submodule.list_commit(blob).items())
 
-    def open_submodule(self, path: str) -> "Git | None":
+    def open_submodule(self, path: str) -> Git | None:
         root = self.root / path
         folders = find_git_folders(root) if has_no_links(root) and root != self.root else None
         return Git(root, folders) if folders and folders.private != root else None
@@ -248,7 +248,7 @@ class Git:
             raise Unavailable(f"a git filter in {self.root} has '=' in its name and cannot be turned off", "rename it")
         return make_config_arguments(dict.fromkeys(names, ""))
 
-    def _find_submodule(self, path: str) -> "Git | None":
+    def _find_submodule(self, path: str) -> Git | None:
         if (known := self.submodules.get(path)) and find_git_folders(known.root) != known.folders:
             self.submodules.pop(path).close()
         if path not in self.submodules and (opened := self.open_submodule(path)):

@@ -50,12 +50,12 @@ class Item(msgspec.Struct, frozen=True, kw_only=True):
     valid_from: str | None = None
     valid_until: str | None = None
     project: str | None = None
-    origin: "Origin | None" = None
+    origin: Origin | None = None
     record_id: str | None = None
     row: str | None = None
     person: str | None = None
     former: FormerReading | None = None
-    previous: "Item | None" = None
+    previous: Item | None = None
     cells: dict[str, Any] | None = None
     distinction: str = ""
 

@@ -72,7 +72,7 @@ async def follow_local_renames(ctx: Context, known: Sequence[ProjectRename] | No
             await follow_renames(ctx.settings, await ctx.private.open(ctx) if ctx.private.exists() else None, renames)
 
 
-async def follow_before_import(both: "BothFiles", project: str, *, is_private: bool) -> None:
+async def follow_before_import(both: BothFiles, project: str, *, is_private: bool) -> None:
     """Follow a server's renames to `project`, so that private documents continue and forgotten lines stay out."""
     detected = await asyncio.to_thread(get_default_project, structs.replace(both.settings, project=None), None)
     is_new = await both.ctx.database.read(lambda tx: query_value(tx, _HAS_ONLY_OTHERS, (project, USER)))

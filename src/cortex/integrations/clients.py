@@ -5,7 +5,7 @@ project.
 """
 
 from collections.abc import Mapping
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct, structs
 
@@ -28,9 +28,9 @@ class Files(Struct, frozen=True):
 
 # The syntax that a client accepts: strict JSON, JSON with comments, JSON with comments and trailing commas, TOML or
 # YAML. A client ignores the whole file if it cannot parse it. If the syntax is unknown, use `commas`, the most lenient.
-Form: TypeAlias = Literal["json", "comments", "commas", "toml", "yaml"]
-Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
-Keys: TypeAlias = tuple[str, ...]
+type Form = Literal["json", "comments", "commas", "toml", "yaml"]
+type Json = "dict[str, Json] | list[Json] | str | int | float | bool | None"
+type Keys = tuple[str, ...]
 
 
 class Servers(Struct, frozen=True):

@@ -4,7 +4,7 @@ import os
 import sys
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.base.system import client_folders
 from cortex.base.system.invocation import get_current_folder
@@ -12,7 +12,7 @@ from cortex.errors import Unavailable
 from cortex.integrations.clients import Files
 from cortex.settings import project_detection
 
-Scope: TypeAlias = Literal["user", "project"]
+type Scope = Literal["user", "project"]
 
 
 class MachinePaths(NamedTuple):

@@ -5,7 +5,7 @@ import shutil
 import sys
 from collections.abc import Collection, Mapping
 from pathlib import Path, PurePosixPath
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex import settings
 from cortex.base.system.python_command import ISOLATION_FLAGS
@@ -137,7 +137,7 @@ class SkipReason(NamedTuple):
 
 
 # An error describes a broken entry, and its hint says how to fix it.
-Found: TypeAlias = TestableCommand | SkipReason | CortexError
+type Found = TestableCommand | SkipReason | CortexError
 
 
 def find_installed(home: Path, machine: MachinePaths) -> list[tuple[InstalledEntry, Found]]:

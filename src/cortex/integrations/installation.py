@@ -4,7 +4,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
 from functools import reduce
 from pathlib import Path
-from typing import Literal, NamedTuple, Protocol, TypeAlias
+from typing import Literal, NamedTuple, Protocol
 
 from msgspec import structs
 
@@ -33,7 +33,7 @@ from cortex.integrations.tool_permissions import Grant
 from cortex.parts import PartSlot
 from cortex.settings import project_detection
 
-_Action: TypeAlias = Literal["put", "keep", "withdraw"]
+type _Action = Literal["put", "keep", "withdraw"]
 
 
 class MergeDriver(Protocol):

@@ -8,15 +8,15 @@ import json
 import re
 from contextlib import suppress
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.integrations.clients import Form
 from cortex.integrations.clients import Json as Json  # noqa: PLC0414  # the editors are used with this type
 
-Step: TypeAlias = str | int
-Place: TypeAlias = tuple[Step, ...]
+type Step = str | int
+type Place = tuple[Step, ...]
 
 # Strings are matched first, so that `//` inside one is not a comment. An unclosed string or comment matches to the end
 # of the text and is kept. Searching for its end again from each quote or slash would take quadratic time.

@@ -5,7 +5,7 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.errors import CortexError
 from cortex.integrations import config_syntax, mcp_entry, reversible_edit
@@ -21,10 +21,10 @@ _MEMORY_TOOLS = ("recall", "search", "show", "store", "revise", "vote")
 _CODE_TOOLS = ("code_search", "code_show", "code_callers")
 ALLOWABLE_TOOLS = tuple(f"cortex_{name}" for name in (*_MEMORY_TOOLS, *_CODE_TOOLS))
 
-Decision: TypeAlias = Literal["allow", "ask", "deny"]
+type Decision = Literal["allow", "ask", "deny"]
 # `deferred`: the entry lacks the visibility field. `declined`: the user set another value. `too_many`: the entry offers
 # the tool set `all`.
-Visibility: TypeAlias = Literal["visible", "deferred", "declined", "too_many", "unknown"]
+type Visibility = Literal["visible", "deferred", "declined", "too_many", "unknown"]
 
 _STRICTNESS: tuple[Decision, ...] = ("allow", "ask", "deny")
 _POLICY_DECISIONS: dict[str, Decision] = {"allow": "allow", "ask_user": "ask", "deny": "deny"}

@@ -27,7 +27,7 @@ class _Node(NamedTuple):
     start: int
     end: int
     inline: bool = True
-    items: "list[_Item] | None" = None
+    items: list[_Item] | None = None
 
 
 class _Item(NamedTuple):

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base import token_count
 from cortex.base.request_base import Run
@@ -24,7 +24,7 @@ LEARN_PARTS_MAX = 100
 # It gives up after this many replies that were out of date when they arrived.
 _CONFLICTS_MAX = 3
 
-Ask: TypeAlias = Callable[[str], Awaitable[str]]
+type Ask = Callable[[str], Awaitable[str]]
 
 _CONTEXTS: dict[RefusalKind | None, Literal["all", "facts", "none"]] = {None: "all", "content": "facts", "size": "none"}
 

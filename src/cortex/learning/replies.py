@@ -4,7 +4,7 @@ import json
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -23,7 +23,6 @@ _LABEL = re.compile(r"[A-Z]?[0-9.]{1,6}")
 _NOTHING_STORED = "nothing from it was stored; try again, or use a more capable model"
 
 Label = str | int
-T = TypeVar("T")
 
 
 class Citation(Struct, frozen=True, kw_only=True):
@@ -119,7 +118,7 @@ def _split_at_object(text: str) -> tuple[str, dict[str, object], str]:
     return text[: match.start()], fields, rest[end:]
 
 
-def convert_item(item: object, kind: type[T]) -> T:
+def convert_item[T](item: object, kind: type[T]) -> T:
     try:
         return msgspec.convert(item, kind, strict=False)
     except msgspec.ValidationError as error:
@@ -127,7 +126,7 @@ def convert_item(item: object, kind: type[T]) -> T:
         raise Invalid(f'its "{field[1]}" is missing or invalid' if field else "it is not an object") from None
 
 
-def look_up_label(labels: Mapping[str, T], label: object, letter: Literal["K", "U"]) -> T:
+def look_up_label[T](labels: Mapping[str, T], label: object, letter: Literal["K", "U"]) -> T:
     name = str(label).strip().upper()
     value = labels.get(letter + name.removeprefix(letter))
     if value is None:

@@ -97,7 +97,7 @@ class Findings:
             return
         self.list.append(Finding(code=code, origin=origin, entry=entry, what=what))
 
-    def take(self, others: "Findings") -> None:
+    def take(self, others: Findings) -> None:
         for finding in others.list:
             self.add(finding.code, finding.what, origin=finding.origin, entry=finding.entry)
         self.more += others.more

@@ -30,7 +30,7 @@ class Calling:
     list_roots: Callable[[], Awaitable[list[str]]]
     # None unless the client asked for progress.
     report_progress: ReportProgress | None
-    sdk_context: "ServerRequestContext[Any, Any] | None" = None
+    sdk_context: ServerRequestContext[Any, Any] | None = None
 
 
 class EncodedResponse(bytes):

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct, structs
 
@@ -15,7 +15,6 @@ from cortex.ops.operation import Request
 from cortex.ops.private.unshared import describe_kept, mark_unshared
 from cortex.settings.project_detection import USER
 
-N = TypeVar("N", bound=NewFact)
 Run = Callable[[Request[Any]], Awaitable[Any]]
 
 
@@ -29,7 +28,7 @@ async def store_privately(run: Run, request: StoreFact | StoreFacts, outage: Cor
 
 
 async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError, *, defers_replacing: bool) -> Struct:
-    def prepare(fact: N) -> N:
+    def prepare[N: NewFact](fact: N) -> N:
         deferred = fact.replaces if defers_replacing else []
         kept = structs.replace(fact, replaces=[]) if deferred else fact
         is_personal = request.private or fact.project == USER or is_preference_type(fact.type)
@@ -49,4 +48,4 @@ async def _store(run: Run, request: StoreFact | StoreFacts, outage: CortexError,
     if isinstance(request, StoreFact):
         return explain(request, await run(structs.replace(prepare(request), private=True)))
     batch: StoredFacts = await run(structs.replace(request, facts=list(map(prepare, request.facts)), private=True))
-    return structs.replace(batch, facts=list(map(explain, request.facts, batch.facts)))
+    return structs.replace(batch, facts=list(map(explain, request.facts, batch.facts, strict=False)))

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any, TypeAlias, TypeVar
+from typing import Any
 
 from mcp.server.context import CallNext, HandlerResult, ServerRequestContext
 from mcp.server.lowlevel import Server
@@ -26,16 +26,13 @@ from cortex.mcp.client_folder import is_team_folder
 from cortex.mcp.session import ClientSession
 from cortex.memory.gate.audience import OWNER
 
-P = TypeVar("P")
-T = TypeVar("T")
-
-SdkContext: TypeAlias = ServerRequestContext[Any, Any]
+type SdkContext = ServerRequestContext[Any, Any]
 
 
 def build(at: Callable[[Calling], ClientSession]) -> Server[Any]:
     catalog = tools.ToolCatalog()
 
-    def bind_session(
+    def bind_session[P, T](
         handler: Callable[[ClientSession, Calling, P], Awaitable[T]],
     ) -> Callable[[SdkContext, P], Awaitable[T]]:
         async def handle(ctx: SdkContext, params: P) -> T:
@@ -140,7 +137,7 @@ def _is_shared(session: ClientSession) -> bool:
     return session.grant.identify_person(None) not in (None, OWNER)
 
 
-def _wrap_with_roots_request(
+def _wrap_with_roots_request[P, T](
     handler: Callable[[SdkContext, P], Awaitable[T]],
 ) -> Callable[[SdkContext, P], Awaitable[T | InputRequiredResult]]:
     async def handle(ctx: SdkContext, params: P) -> T | InputRequiredResult:

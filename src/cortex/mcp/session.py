@@ -5,7 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct, structs
 
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 
 MCP_PROGRESS_MS = 100
 
-R = TypeVar("R", bound=Struct)
 
 Identify = Callable[[Calling], Awaitable[Caller]]
 
@@ -56,7 +55,7 @@ class ClientSession:
         resolver: ProjectResolver,
         grant: Permissions = EVERYTHING,
         connection: McpConnection | None = None,
-        overload: "OverloadGuard | None" = None,
+        overload: OverloadGuard | None = None,
     ) -> None:
         self._recorder = ActivityRecorder(settings, connection or McpConnection())
         # Only a client that started Cortex on this machine has a known process, also if a local server answers it.
@@ -76,7 +75,7 @@ class ClientSession:
         # Other resources of this client, by type. They are closed with the session.
         self.resources: dict[type, Closeable] = {}
 
-    async def run(self, calling: Calling, request: Request[R], tree: str | None = None) -> R:
+    async def run[R: Struct](self, calling: Calling, request: Request[R], tree: str | None = None) -> R:
         """Run a request. Its anchors are resolved and checked in `tree`, by default the client's own."""
         if tree is not None and self.settings.url is not None:
             raise Invalid("cannot use `tree`: anchors are resolved on the server that `url` names", "leave it out")
@@ -111,7 +110,9 @@ class ClientSession:
         finally:
             self._calls_running -= 1
 
-    async def _run_in_workspace(self, app: App, context: Context, calling: Calling, request: Request[R]) -> R:
+    async def _run_in_workspace[R: Struct](
+        self, app: App, context: Context, calling: Calling, request: Request[R]
+    ) -> R:
         """Run a code memory request. The database's owner has a local folder, but a client with an API key does not."""
         if self.grant.key is None:
             context = replace(context, caller=replace(context.caller, folder=await self.resolver.folder(calling)))
@@ -191,7 +192,7 @@ class ClientSession:
             resource.close()
 
 
-async def _call_with_progress(app: App, context: Context, calling: Calling, request: Request[R]) -> R:
+async def _call_with_progress[R: Struct](app: App, context: Context, calling: Calling, request: Request[R]) -> R:
     if calling.report_progress is None:
         return await app.call(request, context=context)
     reporter = _Reporter(calling.report_progress)

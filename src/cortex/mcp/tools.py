@@ -133,7 +133,7 @@ def describe_tool(operation: Operation, settings: Settings) -> dict[str, Any]:
     }
 
 
-def _build_input_schema(full_schema: json_schema.Schema, text: "ToolText | None") -> json_schema.Schema:
+def _build_input_schema(full_schema: json_schema.Schema, text: ToolText | None) -> json_schema.Schema:
     schema = json_schema.adapt_for_clients(full_schema)
     if text is not None:
         schema = json_schema.shorten(schema, text.arguments)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from operator import attrgetter
-from typing import Annotated, Any, Generic, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta, ValidationError, convert, structs
 
@@ -39,12 +39,9 @@ HOW_TO_VOTE = (
 KNOWN_TYPES = frozenset({"knowledge", "decision", "error", "preference", "task", "episode", "pattern"})
 
 Confidence = Literal["stated", "inferred"]
-Tags = TypeVar("Tags")
-Data = TypeVar("Data")
-F = TypeVar("F", bound="Fact")
 
 
-class FactFields(Result, Generic[Tags, Data], frozen=True, kw_only=True):
+class FactFields[Tags, Data](Result, frozen=True, kw_only=True):
     """The FACT_FIELDS of a fact, in the order used in responses. Times are RFC 3339 in UTC.
 
     `tags` and `meta` are a list and an object in responses, and JSON text in the database.

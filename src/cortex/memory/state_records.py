@@ -7,7 +7,7 @@ exception, because it only labels the file.
 """
 
 from collections.abc import Callable
-from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 from msgspec import Meta, Struct
@@ -23,11 +23,8 @@ _READ = f"SELECT name, value FROM hub_state WHERE {_UNDER_NAME}"
 _READ_ONE = "SELECT value FROM hub_state WHERE name = ?"
 _WRITE = "INSERT OR REPLACE INTO hub_state VALUES (?, ?)"
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class TextCodec(NamedTuple, Generic[V]):
+class TextCodec[V](NamedTuple):
     """The stored form of a key or value. `form` is its description, or the type of a JSON object."""
 
     form: str | type[V]
@@ -44,7 +41,7 @@ def _make_pair_codec(form: str) -> TextCodec[tuple[str, str]]:
     return TextCodec(form, " ".join, lambda text: text.partition(" ")[::2])
 
 
-def _make_json_codec(value_type: type[V]) -> TextCodec[V]:
+def _make_json_codec[V](value_type: type[V]) -> TextCodec[V]:
     return TextCodec(
         value_type,
         lambda value: msgspec.json.encode(value).decode(),
@@ -88,7 +85,7 @@ class RecordKind:
             restored.executemany("INSERT OR IGNORE INTO hub_state VALUES (?, '{}')", names)
 
 
-class SingleRecord(RecordKind, Generic[V]):
+class SingleRecord[V](RecordKind):
     """A kind with at most one row."""
 
     def __init__(self, name: str, value: TextCodec[V], fate: RecordFate, about: str) -> None:
@@ -103,7 +100,7 @@ class SingleRecord(RecordKind, Generic[V]):
         tx.execute(_WRITE, (self.name, self.value.encode(value)))
 
 
-class KeyedRecords(RecordKind, Generic[K, V]):
+class KeyedRecords[K, V](RecordKind):
     """A kind with one row for each key. Rows are listed in the order of their keys."""
 
     def __init__(self, name: str, key: TextCodec[K], value: TextCodec[V], fate: RecordFate, about: str) -> None:

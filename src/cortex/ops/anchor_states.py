@@ -1,15 +1,12 @@
 """Adds anchor states to the facts in a response. This runs after the cache lookup, so the states are never cached."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from cortex.base.anchors import Anchor, AnchorRecord, CheckedAnchor, CheckedAnchors, make_unchecked_anchor
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.parts import PartSlot, make_missing_error
-
-F = TypeVar("F", bound=Fact)
 
 
 class AnchorJobs:
@@ -50,10 +47,10 @@ async def check_facts(ctx: Context, facts: Iterable[Fact], *, wait: bool = False
     return (await load_code_jobs(ctx).check(records, wait=wait)).by_record if records else {}
 
 
-async def attach_to_all(ctx: Context, facts: Sequence[F], *, wait: bool = False) -> list[F]:
+async def attach_to_all[F: Fact](ctx: Context, facts: Sequence[F], *, wait: bool = False) -> list[F]:
     states = await check_facts(ctx, facts, wait=wait)
     return [stored.attach_states(fact, states) for fact in facts] if states else list(facts)
 
 
-async def attach_anchors(ctx: Context, fact: F) -> F:
+async def attach_anchors[F: Fact](ctx: Context, fact: F) -> F:
     return stored.attach_states(fact, await check_facts(ctx, [fact])) if fact.meta else fact

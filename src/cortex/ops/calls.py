@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Sequence
 from contextlib import AbstractContextManager
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct, structs
 
@@ -11,8 +11,6 @@ from cortex.memory.projects.private_record import PrivateLoss
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation
 from cortex.settings import Settings
-
-R = TypeVar("R", bound=Struct)
 
 
 class Backend(Protocol):
@@ -23,16 +21,16 @@ class Backend(Protocol):
     # The context of the shared database, or None if that is on a server.
     local: Context | None
 
-    def call(self, request: Request[R], /) -> Awaitable[R]:
+    def call[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Run another request as the same caller, with all checks and steps."""
 
-    def run_shared(self, operation: Operation, request: Request[R]) -> Awaitable[R]:
+    def run_shared[R: Struct](self, operation: Operation, request: Request[R]) -> Awaitable[R]:
         """Run a valid request on the shared facts, without the steps of the pipeline."""
 
-    def send(self, request: Request[R], /) -> Awaitable[R]:
+    def send[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Like `run_shared`, for a request of any operation."""
 
-    def send_unchanged(self, request: Request[R], /) -> Awaitable[R]:
+    def send_unchanged[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Like `send`, but a client also skips the operation's `on_client` step."""
 
     def has_private(self) -> bool:
@@ -54,7 +52,7 @@ class Backend(Protocol):
 class PipelineStep(Protocol):
     """A step of the pipeline. It calls `call.proceed` to continue, and may change the request and the response."""
 
-    def __call__(self, call: "OperationCall", request: Request[R], /) -> Awaitable[R]:
+    def __call__[R: Struct](self, call: OperationCall, request: Request[R], /) -> Awaitable[R]:
         """Run the step."""
 
 
@@ -65,14 +63,14 @@ class OperationCall(Struct, frozen=True):
     operation: Operation
     _steps: Sequence[PipelineStep]
 
-    def proceed(self, request: Request[R], /) -> Awaitable[R]:
+    def proceed[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Pass a request of this operation to the next step, or to the backend after the last step."""
         if not self._steps:
             return self.backend.run_shared(self.operation, request)
         return self._steps[0](OperationCall(self.backend, self.operation, self._steps[1:]), request)
 
 
-def add_notes(response: R, notes: Sequence[str]) -> R:
+def add_notes[R: Struct](response: R, notes: Sequence[str]) -> R:
     """Add a step's notes to a response, if its type has the field `notes`."""
     if not (notes and hasattr(response, "notes")):
         return response

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from msgspec import Struct
 
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     from cortex.ops.journal import Journal
     from cortex.ops.node_state.cluster import RunningMember
 
-R = TypeVar("R", bound=Struct)
 # Takes a context, an operation and its request.
 ConnectedRouter = Callable[["Context", Any, Request[Struct]], Awaitable[Struct]]
 
@@ -93,7 +92,7 @@ class Caller:
         # Hooks also call the local server as the owner, but only CLI commands set `alone`.
         return self.face != "rest" or self.alone
 
-    def describe_writer(self, *, is_publishing: bool = False) -> "ProjectWriter":
+    def describe_writer(self, *, is_publishing: bool = False) -> ProjectWriter:
         from cortex.memory.admission.writers import ProjectWriter  # most databases have only open projects
 
         grant = self.grant
@@ -148,7 +147,7 @@ class CodeHandle:
 class OpenFile(Protocol):
     """The interface of an open application. The implementation is in a higher layer."""
 
-    context: "Context"
+    context: Context
 
     def close(self) -> None:
         """Close the application's database."""
@@ -173,7 +172,7 @@ class PrivateHandle:
     def find_loss(self) -> private_record.PrivateLoss | None:
         return None if self._settings is None else private_record.find_loss(self._settings)
 
-    async def open(self, ctx: "Context | None" = None) -> "Context":
+    async def open(self, ctx: Context | None = None) -> Context:
         """Return a context for the private database, with the caller of `ctx`.
 
         Create the database if there never was one. Raises Unavailable if it was lost.
@@ -198,7 +197,7 @@ class PrivateHandle:
             return self._settings is not None and private_record.awaits_episodes(self._settings)
         return await (await self.open()).database.read(private_record.keeps_episodes)
 
-    def get_open_context(self) -> "Context | None":
+    def get_open_context(self) -> Context | None:
         app = self._app
         return None if app is None else app.context
 
@@ -233,7 +232,7 @@ class Context:
     """The resources and caller information that every operation receives."""
 
     database: Database
-    journal: "Journal"
+    journal: Journal
     settings: Settings
     node_key: NodeKey
     semantic_index: SemanticIndex
@@ -272,14 +271,14 @@ class Context:
     # The projects of this database that are connected to a server, so that a read of all projects must exclude them.
     hidden_projects: tuple[str, ...] = ()
     # The database of the unconnected projects. Set only next to `server`, for a read of all projects.
-    local_projects: "Context | None" = None
+    local_projects: Context | None = None
     code: CodeHandle = field(default_factory=CodeHandle)
     # Runs an import's work in one user's transaction. Set only on PostgreSQL, where `database` has no users.
-    run_for_user: "Callable[[str, Callable[[Context], Awaitable[Any]]], Awaitable[Any]] | None" = None
+    run_for_user: Callable[[str, Callable[[Context], Awaitable[Any]]], Awaitable[Any]] | None = None
     # Records the facts that a server sends. None in other processes.
-    sent: "SentRecorder | None" = None
+    sent: SentRecorder | None = None
     # None unless this process runs a cluster member.
-    cluster: "RunningMember | None" = None
+    cluster: RunningMember | None = None
     # Returns `MembershipCommands`, whose methods take a Context. Call it through `cluster.membership.load_commands`.
     load_membership: Callable[[], Any] = field(default=_refuse_membership)
 
@@ -299,7 +298,7 @@ class Context:
         grant = self.caller.grant
         return self.sent is not None and self.sent.is_on and grant.key is not None and not grant.is_user_view
 
-    async def call(self, request: Request[R], *, decoded: bool = False) -> R:
+    async def call[R: Struct](self, request: Request[R], *, decoded: bool = False) -> R:
         """Run another operation as the same caller, with the usual permission check and private routing."""
         response: R = await self.invoke_request(self, request, decoded=decoded)
         return response

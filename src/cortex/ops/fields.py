@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import msgspec
-from msgspec import Meta
+from msgspec import Meta, Struct
 
 from cortex.base import limits
-from cortex.base.request_base import Deadline, Instant, LastInstant, R, Request, ViewInstant
+from cortex.base.request_base import Deadline, Instant, LastInstant, Request, ViewInstant
 from cortex.base.system import files
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, Invalid, TooLarge
@@ -193,7 +193,7 @@ def filters(
     return Filters(reader=reader, projects=names, types=tuple(types), tags=tuple(tags), key=key, thread=thread)
 
 
-class FilteredRequest(Request[R], frozen=True, kw_only=True):
+class FilteredRequest[R: Struct](Request[R], frozen=True, kw_only=True):
     """The filters that search, recall and list share. A new one needs a field here and a line in `build_filters`.
 
     A subclass without `kw_only` lists its own fields before these in schemas and help texts.

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Generic, Literal, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, ClassVar, Literal, Protocol, cast
 
 from msgspec import Struct
 
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
 
-R = TypeVar("R")
 
 # How a database's votes are ordered: locally, not at all while its cluster is forming, or through etcd.
 Ordering = Literal["local", "forming", "cluster"]
@@ -70,7 +69,7 @@ class OutcomeUnknown(Unavailable):
         self.cause = cause
 
 
-class Command(Struct, Generic[R], frozen=True, kw_only=True):
+class Command[R](Struct, frozen=True, kw_only=True):
     """A fully specified change. Every command has an `actor` and `at`, the time when it was created."""
 
     order: ClassVar[Order]
@@ -112,7 +111,7 @@ class EventsOrdered(Struct, frozen=True, kw_only=True, tag="events_ordered"):
 
 
 @dataclass(frozen=True)
-class Proposal(Generic[R]):
+class Proposal[R]:
     """A command and a callback. Once the command is applied, the callback saves local data and builds the response."""
 
     command: EventsOrdered | KeysChanged | PolicyChanged
@@ -122,7 +121,7 @@ class Proposal(Generic[R]):
 class ClusterOrder(Protocol):
     """The single global order of votes, agents, policies and API keys."""
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         """Commit the proposal that `decide` builds from this node's state, and return its response.
 
         `decide` must only read, and may run more than once. In a cluster, the database may change before the proposal's
@@ -142,7 +141,7 @@ class ClusterOrder(Protocol):
 class Journal(ClusterOrder, Protocol):
     """Commits commands, either to the local database or to a cluster's ordered log."""
 
-    async def commit(self, command: Command[R]) -> R:
+    async def commit[R](self, command: Command[R]) -> R:
         """Apply `command` durably and return its result."""
         ...
 
@@ -178,7 +177,7 @@ class LocalJournal:
         self._settings = settings
         self._key = key
 
-    async def commit(self, command: Command[R]) -> R:
+    async def commit[R](self, command: Command[R]) -> R:
         report_target(self._settings)
         key_id = ACTING_KEY.get()
         grant = ACTING_GRANT.get()
@@ -189,7 +188,7 @@ class LocalJournal:
         self._committed()
         return result
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         """Commit events locally, or through the running node if the database belongs to a cluster member."""
         try:
             return await self.commit_locally(decide)
@@ -216,12 +215,12 @@ class LocalJournal:
             raise NeedsClusterOrder
         return self._open_relay(self._database)
 
-    async def commit_locally(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_locally[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         """Build and apply a proposal in the next write transaction. Raises NeedsClusterOrder for a cluster member."""
         # Do not call `committed`: it updates data derived from facts, which votes do not affect.
         return await self._database.write(lambda tx: self._apply_proposal(tx, decide))
 
-    def _apply_proposal(self, tx: Tx, decide: Callable[[Tx], Proposal[R]]) -> R:
+    def _apply_proposal[R](self, tx: Tx, decide: Callable[[Tx], Proposal[R]]) -> R:
         # Read inside the transaction, because the database may have joined a cluster since it was opened.
         ordering = read_ordering(tx)
         if is_removed(tx):
@@ -258,7 +257,7 @@ class LocalJournal:
         return answer
 
     @contextmanager
-    def _open_ledger_writer(self, tx: Tx) -> Iterator["_LedgerWriter"]:
+    def _open_ledger_writer(self, tx: Tx) -> Iterator[_LedgerWriter]:
         end = _LedgerWriter(tx, self._key, hub_state.read_limits(tx, self._settings))
         yield end
         end.finish(leaves=self._settings.checkpoint_leaves, seconds=self._settings.checkpoint_seconds)
@@ -277,12 +276,12 @@ class _LedgerWriter:
         self._altered: set[str] = set()
         self._spans: list[attribution.KeySpan] = []
 
-    def apply(
+    def apply[R](
         self,
         command: Command[R],
         key_id: str | None,
         grant: Permissions,
-        describe_writer: "Callable[[], ProjectWriter] | None",
+        describe_writer: Callable[[], ProjectWriter] | None,
     ) -> R:
         """Make the change and append its entries. `key_id` is the caller's API key, if it has one."""
         if self._hub_key is not None:

@@ -68,7 +68,7 @@ def respell_revision(tx: Tx, request: Any, reach: ProjectAccess) -> Any:
     def choose(requested: str | None, respelled: str | None) -> str | None:
         return requested if requested and fold_case(requested) in own else respelled
 
-    tags = request.tags and list(map(choose, request.tags, after.tags))
+    tags = request.tags and list(map(choose, request.tags, after.tags, strict=False))
     return structs.replace(
         request, key=choose(request.key, after.key), type=choose(request.type, after.type), tags=tags
     )

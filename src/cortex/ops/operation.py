@@ -11,7 +11,7 @@ literal, and that layer imports the step's code when it needs it.
 import inspect
 import typing
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from msgspec import Struct, structs
 
@@ -21,7 +21,6 @@ from cortex.ops.permissions import Scope
 
 __all__ = ["FileUse", "Instant", "Order", "Request", "decode_custom", "encode_custom"]  # re-exported
 
-Q = TypeVar("Q", bound="Request[Any]")
 
 Effect = Literal["read", "write"]
 WaitsFor = Literal["nothing", "cluster", "hub"]
@@ -267,7 +266,7 @@ class Declaration(Struct, frozen=True):
     remote: Remote = Remote()
     terminal: Terminal = Terminal()
 
-    def __call__(self, run: Callable[[Context, Q], Awaitable[Struct]]) -> "Operation":
+    def __call__[Q: Request[Any]](self, run: Callable[[Context, Q], Awaitable[Struct]]) -> Operation:
         assert self.order or self.effect == "read", f"{self.name} writes, so it must declare its order"
         hints = typing.get_type_hints(run)
         options = structs.asdict(self)
@@ -279,7 +278,7 @@ class Declaration(Struct, frozen=True):
 class Operation(Declaration, frozen=True, kw_only=True):
     """A declaration with its function, whose annotations are the types. Every interface is generated from it."""
 
-    request: type["Request[Any]"]
+    request: type[Request[Any]]
     response: type[Struct]
     run: Callable[[Context, Any], Awaitable[Struct]]
     # These two now have their defaults.

@@ -63,7 +63,7 @@ class Permissions:
         if self.sign_in is not None:
             object.__setattr__(self, "reach", self.reach.hide(USER_SPELLINGS))
 
-    def confine_to(self, project: str) -> "Permissions":
+    def confine_to(self, project: str) -> Permissions:
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""
         self.check_project(project)
         return replace(self, reach=ProjectAccess((project,)), is_user_view=True)
@@ -197,4 +197,4 @@ ACTING_KEY: ContextVar[str | None] = ContextVar("acting_key", default=None)
 ACTING_GRANT: ContextVar[Permissions] = ContextVar("acting_grant", default=EVERYTHING)
 # Describes the caller of the running operation, for the guard of reviewed projects. It is None for the work that a
 # process does by itself.
-ACTING_WRITER: "ContextVar[Callable[[], ProjectWriter] | None]" = ContextVar("acting_writer", default=None)
+ACTING_WRITER: ContextVar[Callable[[], ProjectWriter] | None] = ContextVar("acting_writer", default=None)

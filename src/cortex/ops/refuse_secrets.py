@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator
 from functools import lru_cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Annotated, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Annotated
 
 from msgspec import Meta, Struct, json, structs
 
@@ -18,8 +18,6 @@ from cortex.ops.context import Context
 if TYPE_CHECKING:
     from cortex.importers.items import Item
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
 AllowSecret = Annotated[bool, Meta(description="Store it even if it appears to contain a secret.")]
 
@@ -38,7 +36,7 @@ _DEFAULT_TEXTS = ("[]", "knowledge")
 _SECRET_CHARS_MIN = 7  # the shortest detectable secret: `密码` and five digits
 
 
-def texts(fact: "RevisionContent | Fact | Item") -> Iterator[tuple[str, str]]:
+def texts(fact: RevisionContent | Fact | Item) -> Iterator[tuple[str, str]]:
     """Yield the name and text of each field to scan. Lists and objects are encoded as JSON."""
     for name in _TEXTS:
         value = getattr(fact, name)
@@ -129,7 +127,7 @@ def _refuse_matches(
         raise Sensitive(f"the {name} appears to contain a secret: {location}", hint)
 
 
-async def in_thread_if_long(request: Struct, decide: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def in_thread_if_long[**P, T](request: Struct, decide: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call `decide`, which scans the request. For a long request, use a thread to avoid blocking the event loop."""
     if _is_long(request):
         return await asyncio.to_thread(decide, *args, **kwargs)

@@ -2,7 +2,6 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -11,10 +10,8 @@ from cortex.errors import Conflict, Forbidden
 from cortex.ops.context import Caller
 from cortex.ops.operation import Operation
 
-R = TypeVar("R", bound=Struct)
 
-
-def redirect_request(
+def redirect_request[R: Struct](
     caller: Caller, operation: Operation, request: Request[R], present: Mapping[str, str]
 ) -> tuple[Caller, Request[R]]:
     """Replace the aliases in `present` by the names that they lead to, if the caller may access those."""

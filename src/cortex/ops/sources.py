@@ -1,7 +1,6 @@
 """The sources of facts that a caller reads: the shared database or a server, and the private database."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -19,8 +18,6 @@ from cortex.memory.updates.progress import has_waiting_in
 from cortex.ops.context import Context
 from cortex.settings.project_detection import USER
 
-T = TypeVar("T")
-
 
 class Sources(Struct, frozen=True):
     """The context of each local database, the shared one first. A server's client has only the private one."""
@@ -36,7 +33,9 @@ class Sources(Struct, frozen=True):
         """Return the project whose facts on the server belong to other people, if there is one."""
         return USER if await self.contexts[-1].database.read(has_private_user_project) else None
 
-    async def read(self, filters: Filters, read: Callable[[list[FactSource], str], T], *, is_brief: bool = False) -> T:
+    async def read[T](
+        self, filters: Filters, read: Callable[[list[FactSource], str], T], *, is_brief: bool = False
+    ) -> T:
         """Call `read` with a snapshot of each database, in the order of `contexts`, and the effective current time.
 
         With `is_brief`, a read of the shared database alone uses `Database.read_briefly`.

@@ -6,7 +6,7 @@ Every request passes through here, so the lookups are imported only when a name 
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct, structs
 
@@ -21,14 +21,11 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Operation
 from cortex.settings import project_detection
 
-T = TypeVar("T")
-Q = TypeVar("Q", bound=Struct)
-
 # A request with more labels than this is looked up on a reader thread instead of the event loop.
 _LABELS_INLINE_MAX = 8
 
 
-async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
+async def respell_projects[Q: Struct](ctx: Context, request: Q) -> tuple[Context, Q]:
     """Give the caller's default project and the request's projects the spelling of existing ones."""
     facts = getattr(request, "facts", None) or ()
     own = get_project(request) or ctx.caller.project
@@ -49,7 +46,9 @@ async def respell_projects(ctx: Context, request: Q) -> tuple[Context, Q]:
     return replace(ctx, caller=caller), replace_projects(request, changed)
 
 
-async def resolve_aliases(ctx: Context, operation: Operation, request: Request[Q]) -> tuple[Context, Request[Q]]:
+async def resolve_aliases[Q: Struct](
+    ctx: Context, operation: Operation, request: Request[Q]
+) -> tuple[Context, Request[Q]]:
     """Direct a request for a former name to the renamed project."""
     if ctx.database.try_read_cached(projects.has_renames) is False:
         return ctx, request
@@ -95,7 +94,7 @@ async def spell_project(ctx: Context, name: str, pending: str | None = None) -> 
     return name if chosen == stored else chosen
 
 
-async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
+async def respell_labels[Q: Struct](ctx: Context, operation: Operation, request: Q) -> Q:
     """Give the fact keys, types and tags of a request the spelling of existing ones in the database of `ctx`."""
     if operation.access.for_user:  # the requests that it sends are respelled
         return request
@@ -120,7 +119,7 @@ async def respell_labels(ctx: Context, operation: Operation, request: Q) -> Q:
     return structs.replace(request, facts=facts) if hasattr(request, "facts") else facts[0]
 
 
-async def respell_filters(ctx: Context, request: Q) -> Q:
+async def respell_filters[Q: Struct](ctx: Context, request: Q) -> Q:
     """Adapt the type and key filters of a request to the spellings in the database of `ctx`."""
     from cortex.ops import fields, label_spelling
 
@@ -143,7 +142,7 @@ async def describe_split(ctx: Context, project: str | None) -> str | None:
     return f"{other!r} is a separate project that differs from {name!r} only in letter case; see `cortex doctor`"
 
 
-async def _read(ctx: Context, look_up: Callable[[Tx], T]) -> T:
+async def _read[T](ctx: Context, look_up: Callable[[Tx], T]) -> T:
     """Run a few index lookups, without a thread switch if possible."""
     result = ctx.database.try_read_now(look_up)
     return await ctx.database.read(look_up) if result is None else result

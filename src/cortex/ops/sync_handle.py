@@ -64,7 +64,7 @@ class Syncing(Protocol):
     async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, RoundResult | CortexError]:
         """Run a round with every peer."""
 
-    async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
+    async def ask_peers(self, message: SyncMessage) -> dict[str, SyncMessage | CortexError]:
         """Send one message to every peer, and return the replies without storing their content."""
 
     async def confirm_changes(self) -> Confirmations:
@@ -134,7 +134,7 @@ class SyncHandle:
     async def sync_now(self, progress: Progress = ignore_progress) -> dict[str, RoundResult | CortexError]:
         return {} if self._loop is None else await self._loop.sync_now(progress)
 
-    async def ask_peers(self, message: "SyncMessage") -> dict[str, "SyncMessage | CortexError"]:
+    async def ask_peers(self, message: SyncMessage) -> dict[str, SyncMessage | CortexError]:
         return {} if self._loop is None else await self._loop.ask_peers(message)
 
     async def confirm_changes(self) -> Confirmations:

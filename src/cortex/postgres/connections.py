@@ -8,7 +8,7 @@ import socket
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, Self, TypeAlias
+from typing import Any, Self
 
 import psycopg
 from psycopg import errors
@@ -43,7 +43,7 @@ _UNAMBIGUOUS_ADDRESS = re.compile(r"([^@/?]*@)?[^@?=]*(\?[^@]*)?")
 _QUOTED_NAME = re.compile(r"""( for \w+)? ("[^"]*"|'[^']*')""")
 _CONNECT_HINT = "check the URL, and the server's status and connection limit"
 
-Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
+Connection = psycopg.Connection[tuple[Any, ...]]
 
 
 class _ReportingConnection(Connection):

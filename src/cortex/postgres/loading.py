@@ -1,7 +1,7 @@
 """Brings a working copy up to date with PostgreSQL. The caller holds the user's lock or reads from one snapshot."""
 
 from collections.abc import Collection, Sequence
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 import msgspec
 
@@ -21,10 +21,10 @@ from cortex.retrieval.index import full_text
 
 # Every copy has the revisions, their full-text index, the marks and the links. The other parts are loaded on demand:
 # the minhashes, the hashes of forgotten texts, and the whole chain with its API keys, imports and erasures.
-Part: TypeAlias = Literal["likeness", "forgotten", "history"]
+type Part = Literal["likeness", "forgotten", "history"]
 ALL_PARTS: tuple[Part, ...] = ("likeness", "forgotten", "history")
 
-Rows: TypeAlias = list[tuple[Any, ...]]
+type Rows = list[tuple[Any, ...]]
 
 _IMAGE_SHARE_MIN = 0.75
 _INSERT_REVISION = (

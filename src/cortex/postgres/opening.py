@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from cortex.retrieval.embed.embedder import Embedder
 
 
-def open_store(settings: Settings, embedder: "Embedder | None" = None) -> "PostgresStore":
+def open_store(settings: Settings, embedder: Embedder | None = None) -> PostgresStore:
     with explain_missing_extra():
         from cortex.postgres.store import PostgresStore
     return PostgresStore(settings, embedder)

@@ -4,8 +4,9 @@ import hashlib
 from collections.abc import Awaitable, Callable
 from typing import cast
 
+from msgspec import Struct
+
 from cortex.base import times
-from cortex.base.request_base import R
 from cortex.db.connect import query_integer
 from cortex.dispatch import idempotency
 from cortex.dispatch.idempotency import NOT_SAVED, RequestKey
@@ -36,7 +37,7 @@ _DELETE = (
 )
 
 
-async def write_once(
+async def write_once[R: Struct](
     copy: WorkingCopy, operation: Operation, claim: RequestKey | None, write: Callable[[], Awaitable[R]]
 ) -> R:
     """Run a write, unless an earlier attempt made this claim. Any erasure clears the user's saved responses."""

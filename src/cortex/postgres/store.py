@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from anyio import to_thread
 from msgspec import Struct, json, structs
@@ -16,7 +16,7 @@ from msgspec import Struct, json, structs
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
 from cortex.base.progress import Progress, ignore_progress
-from cortex.base.request_base import Instant, R, Request, encode_custom
+from cortex.base.request_base import Instant, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
@@ -68,13 +68,11 @@ _QUICK_WRITE_BYTES_MAX = 1 << 20
 # The journal must not sign checkpoints, because each transaction ends with one.
 _NEVER = 10**12
 
-T = TypeVar("T")
-
 
 class PostgresStore:
     """The users' memory in the database at `settings.postgres_url`. Threads and event loops may share it."""
 
-    def __init__(self, settings: Settings, embedder: "Embedder | None" = None) -> None:
+    def __init__(self, settings: Settings, embedder: Embedder | None = None) -> None:
         assert settings.postgres_url is not None, "the store needs a URL"
         self.settings = structs.replace(settings, checkpoint_leaves=_NEVER, checkpoint_seconds=_NEVER)
         self.caller = Caller(actor=get_default_actor(settings), face="python", project="")
@@ -106,7 +104,7 @@ class PostgresStore:
         self._is_closed = True
         self._cleanup.close()
 
-    async def call(
+    async def call[R: Struct](
         self,
         request: Request[R],
         caller: Caller | None = None,
@@ -143,7 +141,7 @@ class PostgresStore:
                 self.learning.wake()
             metrics.OPERATIONS.labels(operation.name, caller.face, result).inc()
 
-    async def run_blocking(self, work: Callable[[], Awaitable[T]], threads: ThreadPool | None = None) -> T:
+    async def run_blocking[T](self, work: Callable[[], Awaitable[T]], threads: ThreadPool | None = None) -> T:
         """Run work that blocks its thread. Once it has started, it finishes even if an async caller is cancelled."""
         if blocking.is_blocking_call():
             return await work()
@@ -214,7 +212,7 @@ class PostgresStore:
         async def count_pending(copy: WorkingCopy) -> int:
             return query_integer(copy.tx, "SELECT count(DISTINCT revision_id) FROM pending")
 
-        async def run_for_user(project: str, work: Callable[[Context], Awaitable[T]]) -> T:
+        async def run_for_user[T](project: str, work: Callable[[Context], Awaitable[T]]) -> T:
             async def run(copy: WorkingCopy) -> T:
                 _check_size(copy)
                 self.transactions.start_chain(copy, caller.actor)
@@ -246,7 +244,7 @@ class PostgresStore:
         with api_keys.edit_keys(self.connections) as copy:
             return await operation.run(self._create_context(caller, copy), request)
 
-    async def _read(self, caller: Caller, operation: Operation, request: Request[R]) -> R:
+    async def _read[R: Struct](self, caller: Caller, operation: Operation, request: Request[R]) -> R:
         """Run a read. A search that finds its copy unprepared starts again after the missing steps."""
         parts = operations.PARTS_BY_REQUEST[operation.request]
         uses_index = isinstance(request, SearchFacts | Recall | ShowFact)
@@ -276,7 +274,7 @@ class PostgresStore:
         with suppress(CortexError):  # the search reports it
             await embedder.embed_query(choose_words(query, find_time_phrase(query, times.now())))
 
-    async def _write(self, caller: Caller, operation: Operation, request: Request[R], key: str | None) -> R:
+    async def _write[R: Struct](self, caller: Caller, operation: Operation, request: Request[R], key: str | None) -> R:
         claim = None if key is None else build_claim(caller, request, operation.name, key, times.now())
 
         async def run(copy: WorkingCopy) -> R:
@@ -297,7 +295,9 @@ class PostgresStore:
         is_slow = operation.serving.slow or len(json.encode(request, enc_hook=encode_custom)) > _QUICK_WRITE_BYTES_MAX
         return await self.transactions.write(caller.project, run_once, parts, is_slow=is_slow)
 
-    async def _run_on_copy(self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy) -> R:
+    async def _run_on_copy[R: Struct](
+        self, caller: Caller, operation: Operation, request: Request[R], copy: WorkingCopy
+    ) -> R:
         acting = ACTING_KEY.set(caller.grant.key)
         try:
             response = await run_on_database(self._create_context(caller, copy), operation, request)
@@ -357,6 +357,6 @@ async def _invoke_on_copy(ctx: Context, request: Request[Struct], *, decoded: bo
     return await run_on_database(ctx, operation, validate(operation, request, decoded=decoded))
 
 
-def _run_in_new_loop(work: Callable[[], Awaitable[T]]) -> T:
+def _run_in_new_loop[T](work: Callable[[], Awaitable[T]]) -> T:
     with closing(blocking.BlockingLoop()) as loop:
         return loop.run(work)

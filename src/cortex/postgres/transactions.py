@@ -4,7 +4,6 @@ import threading
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import TypeAlias, TypeVar
 
 import apsw
 import msgspec
@@ -38,8 +37,7 @@ SLOW_LOCK_HOLD_SECONDS = 900
 _WRITERS_MAX = POSTGRES_CONNECTIONS_MAX - 2
 _READ_ATTEMPTS = 10
 
-T = TypeVar("T")
-Work: TypeAlias = Callable[[WorkingCopy], Awaitable[T]]
+type Work[T] = Callable[[WorkingCopy], Awaitable[T]]
 
 _READ_STAMP = "SELECT stamp FROM cortex.chain WHERE project = %s"
 
@@ -57,14 +55,14 @@ class UserTransactions:
     def make_signer(self, project: str) -> checkpoint.Signer:
         return checkpoint.Signer(signing.name_origin(self._store_id, project), self.seed)
 
-    async def read(self, project: str, work: Work[T], parts: Collection[Part] = (), *, reloads: bool = False) -> T:
+    async def read[T](self, project: str, work: Work[T], parts: Collection[Part] = (), *, reloads: bool = False) -> T:
         """Run `work` on a copy that has every write committed so far. `reloads` reads all rows again."""
         for _ in range(_READ_ATTEMPTS):
             with suppress(OutdatedCopyError):
                 return await _run_with_retry(partial(self._read_once, project, work, parts, reloads=reloads))
         raise make_busy_error()
 
-    async def write(self, project: str, work: Work[T], parts: Collection[Part] = (), *, is_slow: bool = False) -> T:
+    async def write[T](self, project: str, work: Work[T], parts: Collection[Part] = (), *, is_slow: bool = False) -> T:
         """Run `work`, and commit its changes in one transaction.
 
         As in SQLite, the commands that precede a CortexError still take effect, since its message may rely on that.
@@ -77,7 +75,7 @@ class UserTransactions:
             signer = self.make_signer(copy.project)
             chain.start_log(copy.tx, signer.name, signer.vkey, at=at or times.now(), actor=actor)
 
-    async def _read_once(
+    async def _read_once[T](
         self, project: str, work: Work[T], parts: Collection[Part], *, reloads: bool
     ) -> T | CortexError:
         with self._borrow_copy(project) as copy:
@@ -87,7 +85,7 @@ class UserTransactions:
                 self._update_from_snapshot(connection, copy, parts)
             return await _capture_error(work(copy))
 
-    async def _write_once(
+    async def _write_once[T](
         self, project: str, work: Work[T], parts: Collection[Part], *, is_slow: bool
     ) -> T | CortexError:
         with (
@@ -146,7 +144,7 @@ def check_signature(copy: WorkingCopy, signer: checkpoint.Signer) -> None:
         raise Corrupt("the user's chain does not match its signed checkpoint", signing.RESTORE_HINT)
 
 
-async def _run_with_retry(attempt: Callable[[], Awaitable[T | CortexError]]) -> T:
+async def _run_with_retry[T](attempt: Callable[[], Awaitable[T | CortexError]]) -> T:
     with translate_errors():
         try:
             result = await attempt()
@@ -159,7 +157,7 @@ async def _run_with_retry(attempt: Callable[[], Awaitable[T | CortexError]]) -> 
     return result
 
 
-async def _capture_error(work: Awaitable[T]) -> T | CortexError:
+async def _capture_error[T](work: Awaitable[T]) -> T | CortexError:
     """Return an operation's own error, which leaves the copy intact."""
     try:
         return await work

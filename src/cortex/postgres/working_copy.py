@@ -5,7 +5,6 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from cortex.base.system import forks
@@ -28,9 +27,6 @@ USER_WAIT_SECONDS = 30
 # An emptied copy keeps its prepared statements, which cost more than loading a small user.
 _SPARE_COPIES_MAX = 8
 _INDEXES = (full_text.FACTS.table, full_text.WINDOWS.table)
-
-T = TypeVar("T")
-S = TypeVar("S")
 
 
 class OutdatedCopyError(Exception):
@@ -91,19 +87,19 @@ class WorkingCopy(Database):
     def is_mostly_free(self) -> bool:
         return 2 * query_integer(self.tx, "PRAGMA freelist_count") > query_integer(self.tx, "PRAGMA page_count")
 
-    async def read(self, run: Callable[[Tx], T]) -> T:
+    async def read[T](self, run: Callable[[Tx], T]) -> T:
         return run(self.tx)
 
-    async def read_briefly(self, run: Callable[[Tx], T]) -> T:
+    async def read_briefly[T](self, run: Callable[[Tx], T]) -> T:
         return run(self.tx)
 
-    def try_read_now(self, lookup: Callable[[Tx], T]) -> T:
+    def try_read_now[T](self, lookup: Callable[[Tx], T]) -> T:
         return lookup(self.tx)
 
-    def try_read_cached(self, lookup: Callable[..., T], *arguments: Hashable) -> T:
+    def try_read_cached[T](self, lookup: Callable[..., T], *arguments: Hashable) -> T:
         return lookup(self.tx, *arguments)
 
-    async def write_in_scope(self, scope: Scope[S], run: Callable[[S], T]) -> T:
+    async def write_in_scope[S, T](self, scope: Scope[S], run: Callable[[S], T]) -> T:
         with self.tx, scope(self.tx) as entered:
             result = run(entered)
         return result  # noqa: RET504 - to mypy, the connection might suppress an error
@@ -124,7 +120,7 @@ def _purge_index(tx: Tx, table: str) -> None:
 
 @contextmanager
 def hold_lock(
-    lock: "threading.Lock | threading.Semaphore", wait_seconds: float, make_error: Callable[[], Exception]
+    lock: threading.Lock | threading.Semaphore, wait_seconds: float, make_error: Callable[[], Exception]
 ) -> Iterator[None]:
     if not lock.acquire(timeout=wait_seconds):
         raise make_error()

@@ -6,7 +6,7 @@ import re
 import zlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -26,7 +26,7 @@ ANY_EXTENSION = ".*"
 # A checkout is at least as deep as /home/ann/shop. This keeps /etc/nginx/nginx.conf apart from nginx/nginx.conf.
 _CHECKOUT_DEPTH_MIN = 3
 
-Lifetime: TypeAlias = tuple[float, float]
+type Lifetime = tuple[float, float]
 
 
 class NameHistory(NamedTuple):

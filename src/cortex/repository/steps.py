@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from msgspec import Struct, convert, structs
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from cortex.ops.search.recall import Recall
     from cortex.repository.checking import Clone
 
-R = TypeVar("R", bound=Struct)
 
 # A read waits this long for git. The next one continues with the commits that remain.
 REFRESH_SECONDS = 5
@@ -45,7 +44,7 @@ _CLONES_MAX = 32
 # The fields of responses that hold facts, directly or in their items.
 _FACT_FIELDS = ("hits", "facts", "fact", "later")
 
-_clones: dict[tuple[object, ...], tuple[float, "Clone | None"]] = {}
+_clones: dict[tuple[object, ...], tuple[float, Clone | None]] = {}
 
 
 class CheckedCall:
@@ -58,7 +57,7 @@ class CheckedCall:
         self.proceed = call.proceed
         self.notes: list[str] = []
 
-    async def open_clone(self, project: str) -> "Clone | None":
+    async def open_clone(self, project: str) -> Clone | None:
         """Return a project's clone with its removals up to date, or None if nothing is gone from it."""
         clone = None if project == USER else self._find_clone(project)
         if clone is not None and not clone.removals.is_current():
@@ -90,7 +89,7 @@ class CheckedCall:
             return await self.backend.call(ShowFact(id=fact_id))
         return None
 
-    def _find_clone(self, project: str) -> "Clone | None":
+    def _find_clone(self, project: str) -> Clone | None:
         try:
             folder = self.caller.folder and make_absolute(self.caller.folder)
         except OSError:  # the working directory was deleted
@@ -108,7 +107,7 @@ class CheckedCall:
             _clones[key] = time.monotonic() + LOCATE_SECONDS, clone
         return clone
 
-    async def _refresh(self, clone: "Clone", documents: Collection[str]) -> None:
+    async def _refresh(self, clone: Clone, documents: Collection[str]) -> None:
         from cortex.repository.refresh import refresh_removals  # needed only after the default branch has moved
 
         if self.notes and clone.removals.problem:  # it has already failed during this call
@@ -119,17 +118,17 @@ class CheckedCall:
             self.notes.append(f"facts were not checked against the repository: {clone.removals.problem}")
 
 
-def run_step(call: OperationCall, step: RepositoryStep, request: Request[R]) -> Awaitable[R]:
+def run_step[R: Struct](call: OperationCall, step: RepositoryStep, request: Request[R]) -> Awaitable[R]:
     if getattr(request, "as_of", None) or getattr(request, "known_at", None):
         return call.proceed(request)
     return cast("Awaitable[R]", _STEPS[step](CheckedCall(call), request))
 
 
-async def _read_facts(call: CheckedCall, request: Request[R]) -> R:
+async def _read_facts[R: Struct](call: CheckedCall, request: Request[R]) -> R:
     return add_notes(await _mark_result(call, await call.proceed(request)), call.notes)
 
 
-async def _mark_result(call: CheckedCall, result: R) -> R:
+async def _mark_result[R: Struct](call: CheckedCall, result: R) -> R:
     names = await call.find_gone(_list_facts(result))
     return cast("R", _mark_facts(result, names)) if names else result
 
@@ -159,12 +158,12 @@ def _mark_facts(value: object, names: Mapping[str, list[str]]) -> object:
     return structs.replace(value, **{name: _mark_facts(getattr(value, name), names) for name in parts})
 
 
-async def _select_hook_facts(call: CheckedCall, request: Request[R]) -> R:
+async def _select_hook_facts[R: Struct](call: CheckedCall, request: Request[R]) -> R:
     """Mark the dashboard's preview of a briefing. A hook marks its facts itself, since it must not wait for git."""
     return await (_read_facts(call, request) if call.caller.face == "dashboard" else call.proceed(request))
 
 
-async def _recall(call: CheckedCall, request: "Recall") -> "Briefing":
+async def _recall(call: CheckedCall, request: Recall) -> Briefing:
     from cortex.memory.recall import briefings  # other reads do not need it
 
     briefing = await call.proceed(request)
@@ -183,7 +182,7 @@ async def _recall(call: CheckedCall, request: "Recall") -> "Briefing":
     return briefings.rebuild_briefing(briefing, facts, call.notes, has_query=has_query)
 
 
-async def scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | ListReview") -> dict[str, list[str]]:
+async def scan_projects(call: CheckedCall, request: ListFacts | AuditFacts | ListReview) -> dict[str, list[str]]:
     """Return the gone names of all facts in a request's projects. Stale facts are old, so no short window will do."""
     from cortex.ops.facts.read import ListFacts  # a search does not need it
 
@@ -201,7 +200,7 @@ async def scan_projects(call: CheckedCall, request: "ListFacts | AuditFacts | Li
     return names
 
 
-async def _scan_pages(call: CheckedCall, request: "ListFacts") -> dict[str, list[str]]:
+async def _scan_pages(call: CheckedCall, request: ListFacts) -> dict[str, list[str]]:
     names: dict[str, list[str]] = {}
     for _ in range(SCANNED_FACTS_MAX // request.limit):
         with suspend_following():
@@ -214,19 +213,21 @@ async def _scan_pages(call: CheckedCall, request: "ListFacts") -> dict[str, list
     return names
 
 
-async def _list(call: CheckedCall, request: "ListFacts") -> "FactPage":
+async def _list(call: CheckedCall, request: ListFacts) -> FactPage:
     if not request.stale:
         return await _mark_result(call, await call.proceed(request))
     return await _report_stale(call, request, partial(_list_stale, call, request))
 
 
-async def _audit(call: CheckedCall, request: "AuditFacts") -> "AuditReport":
+async def _audit(call: CheckedCall, request: AuditFacts) -> AuditReport:
     if request.paths or (request.kinds and "stale" not in request.kinds):
         return await _mark_result(call, await call.proceed(request))
     return await _report_stale(call, request, partial(_audit_stale, call, request))
 
 
-async def _report_stale(call: CheckedCall, request: "ListFacts | AuditFacts", run: Callable[[], Awaitable[R]]) -> R:
+async def _report_stale[R: Struct](
+    call: CheckedCall, request: ListFacts | AuditFacts, run: Callable[[], Awaitable[R]]
+) -> R:
     """Run `audit` or `list`, which add the facts in `gone.FOUND` to those that are stale for other reasons."""
     token = gone.FOUND.set(await scan_projects(call, request))
     try:
@@ -236,7 +237,7 @@ async def _report_stale(call: CheckedCall, request: "ListFacts | AuditFacts", ru
         gone.FOUND.reset(token)
 
 
-async def _list_stale(call: CheckedCall, request: "ListFacts") -> "FactPage":
+async def _list_stale(call: CheckedCall, request: ListFacts) -> FactPage:
     from cortex.repository import server_listing  # only `list --stale` needs it
 
     if call.settings.url:
@@ -246,7 +247,7 @@ async def _list_stale(call: CheckedCall, request: "ListFacts") -> "FactPage":
     return await _mark_result(call, page)
 
 
-async def _audit_stale(call: CheckedCall, request: "AuditFacts") -> "AuditReport":
+async def _audit_stale(call: CheckedCall, request: AuditFacts) -> AuditReport:
     """Audit a server's facts on this machine if some have gone names. With private facts, the audit does so itself."""
     from cortex.ops.facts import audit, audit_samples  # only an audit needs them
 
@@ -258,7 +259,7 @@ async def _audit_stale(call: CheckedCall, request: "AuditFacts") -> "AuditReport
     return await call.proceed(request)
 
 
-async def _list_review(call: CheckedCall, request: "ListReview") -> "ReviewQueue":
+async def _list_review(call: CheckedCall, request: ListReview) -> ReviewQueue:
     from cortex.ops.review.model import GONE_FACTS_MAX  # only the review needs it
 
     names = await scan_projects(call, request) if request.before is None else {}
@@ -271,7 +272,7 @@ async def _list_review(call: CheckedCall, request: "ListReview") -> "ReviewQueue
     return request.report_unchecked(queue, call.notes)
 
 
-async def _decide_review(call: CheckedCall, request: "DecideReview | ProposeReview") -> "ReviewOutcome":
+async def _decide_review(call: CheckedCall, request: DecideReview | ProposeReview) -> ReviewOutcome:
     from cortex.ops.review.listing import parse_item_id  # only the review needs it
 
     if call.settings.url and (loss := private_record.find_loss(call.settings)):
@@ -282,7 +283,7 @@ async def _decide_review(call: CheckedCall, request: "DecideReview | ProposeRevi
     return add_notes(outcome, call.notes)
 
 
-async def _revise(call: CheckedCall, request: "ReviseFact") -> WrittenFact:
+async def _revise(call: CheckedCall, request: ReviseFact) -> WrittenFact:
     """Record the gone names that a revision confirms or writes again, so that they no longer mark the fact."""
     may_confirm = request.confirm or may_have_mentions(request.content or "")
     if may_confirm and "meta" not in request.clear and (fact := await call.read_fact(request.id)):

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import Struct
 
@@ -21,7 +21,7 @@ from cortex.settings.value_types import RawSetting, Value
 SETTINGS_FILE_BYTES_MAX = 1 << 20
 REPOSITORY_SETTINGS_BYTES_MAX = 8 << 10
 
-ResolvedValues: TypeAlias = dict[str, tuple[Value, str]]  # each setting's value and origin, by name
+type ResolvedValues = dict[str, tuple[Value, str]]  # each setting's value and origin, by name
 
 # While this file exists in the Cortex home, the hooks ignore all events.
 PAUSE_FILE = "hooks/paused"

@@ -11,7 +11,7 @@ import glob
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.base.system.files import UNFINISHED
 from cortex.errors import Unavailable
@@ -19,9 +19,9 @@ from cortex.settings.table import Settings
 
 # What `forget` does about a file. `none`: the file never holds a fact's text. `erased`: `forget` removes the text, or
 # the data derived from it. `named`: `forget` never changes the file, and names it instead.
-FactText: TypeAlias = Literal["none", "erased", "named"]
+type FactText = Literal["none", "erased", "named"]
 # The backups that contain a file.
-BackedUp: TypeAlias = Literal["every", "encrypted", "none"]
+type BackedUp = Literal["every", "encrypted", "none"]
 
 
 class StateFile(NamedTuple):
@@ -467,4 +467,4 @@ def _expand_patterns(settings: Settings, row: StateFile) -> Iterator[tuple[Path,
 
 
 def _is_covered(parts: tuple[str, ...], patterns: list[str]) -> bool:
-    return len(parts) >= len(patterns) and all(map(fnmatchcase, parts, patterns))
+    return len(parts) >= len(patterns) and all(map(fnmatchcase, parts, patterns, strict=False))

@@ -214,7 +214,7 @@ class Settings(Struct, frozen=True, kw_only=True):
     def is_private_file(self) -> bool:
         return str(self.db).endswith(".private")  # `Path.suffix` is slow, and every request checks this
 
-    def for_private_file(self) -> "Settings":
+    def for_private_file(self) -> Settings:
         """Return the settings for the private database, which shares the signing key and uses no external service."""
         unused = dict.fromkeys(("url", "redis_url", "timestamp_url", "alert_webhook", "backup_target", "hub_url"))
         return structs.replace(

@@ -8,15 +8,15 @@ import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base import ids
 from cortex.settings.settings import PAUSE_FILE
 
 # The start and end of a time, in Unix seconds.
-Period: TypeAlias = tuple[float, float]
+type Period = tuple[float, float]
 # The id of an agent session, or the name of a project.
-Subject: TypeAlias = tuple[Literal["session", "project"], str]
+type Subject = tuple[Literal["session", "project"], str]
 
 _PAUSE = "pause"
 

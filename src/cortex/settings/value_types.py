@@ -4,7 +4,6 @@ import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias
 from urllib.parse import urlsplit
 
 from msgspec import Struct, structs
@@ -34,7 +33,7 @@ MEMORY_MB_MAX = 1 << 20
 TOKEN_SECONDS_MAX = 86_400
 ACCESS_RULES_MAX = 200
 
-Value: TypeAlias = str | int | Path | tuple[str, ...] | None
+type Value = str | int | Path | tuple[str, ...] | None
 
 TOOL_PRESETS = ("memory", "trust", "code", "all")
 TOOL_NAME_STYLES = ("underscore", "dotted")

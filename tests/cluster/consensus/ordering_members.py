@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import apsw
 from msgspec import Struct
@@ -25,9 +25,6 @@ from cortex.ops.operation import Request
 from cortex.ops.votes.ballots import CastVote, CountedVote
 from memory_harness import empty_file
 
-T = TypeVar("T")
-R = TypeVar("R", bound=Struct)
-
 TABLES = ("vote_log", "vote_ledger", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "api_key")
 TABLES += ("admission_policy", "project_include")
 
@@ -38,7 +35,7 @@ class DisturbedEtcd(EtcdClient):
     is_cut_off = False
     disturb: Callable[[Callable[[], Awaitable[Any]]], Awaitable[Any]] | None = None
 
-    async def call_as(self, kind: type[T], path: str, body: Any, *, seconds: float = 0) -> T:
+    async def call_as[T](self, kind: type[T], path: str, body: Any, *, seconds: float = 0) -> T:
         if self.is_cut_off:
             raise EtcdError("cut off")
 
@@ -49,7 +46,7 @@ class DisturbedEtcd(EtcdClient):
 
 
 class Member:
-    def __init__(self, cluster: "Members", name: str, folder: Path) -> None:
+    def __init__(self, cluster: Members, name: str, folder: Path) -> None:
         self.cluster = cluster
         self.name = name
         self.path = folder / "memory.db"
@@ -79,10 +76,10 @@ class Member:
             self.cluster.run(self.journal.stop())
         self.etcd.close()
 
-    def call(self, request: Request[R]) -> R:
+    def call[R: Struct](self, request: Request[R]) -> R:
         return self.cluster.run(self.app.call(request))
 
-    def call_directly(self, request: Request[R]) -> R:
+    def call_directly[R: Struct](self, request: Request[R]) -> R:
         return self.cluster.run(self.direct_app.call(request))
 
     def vote(self, agent: str = "ana", vote: Any = 1, **fields: Any) -> CountedVote:
@@ -118,7 +115,7 @@ class Members:
         self._seed.unlink()
         self.first.sql("VACUUM INTO ?", str(self._seed))
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         return self._runner.run(work)
 
     def gather(self, calls: list[tuple[Member, Request[Any]]]) -> list[Any]:

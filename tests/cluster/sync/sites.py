@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
@@ -32,7 +32,6 @@ from cortex.server.observe.middleware import RequestObserver
 from cortex.server.rest.app import Rest
 from memory_harness import empty_file
 
-R = TypeVar("R", bound=Struct)
 POLL_SECONDS = 0.02
 
 
@@ -79,7 +78,7 @@ class Site:
         with reuse_routes():
             return RequestObserver(Rest(self.app, Authenticator(self.app)), AccessLog())
 
-    def serve(self, port: int = 0, **tls: Any) -> "Site":
+    def serve(self, port: int = 0, **tls: Any) -> Site:
         site = self.build_handler()
 
         async def proxy(scope: Any, receive: Any, send: Any) -> None:
@@ -99,14 +98,14 @@ class Site:
         wait_for(lambda: server.started)
         return self
 
-    def join(self, hub: "Site", **key: Any) -> "Site":
+    def join(self, hub: Site, **key: Any) -> Site:
         self.call(SetHub(url=hub.url, key=hub.make_key(**{"name": self.folder.name, **key})))
         return self
 
     def make_key(self, **fields: Any) -> str:
         return self.call(CreateKey(**{"name": "test", "scopes": ["write"], **fields})).secret
 
-    def call(self, request: Request[R]) -> R:
+    def call[R: Struct](self, request: Request[R]) -> R:
         return asyncio.run(self.app.call(request))
 
     def store(self, content: str, **fields: Any) -> StoredFact:

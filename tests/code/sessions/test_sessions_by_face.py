@@ -52,7 +52,7 @@ class ScriptedAgent:
             case "add":
                 rules.write_text(f"{rules.read_text()}\n\ndef {mark}():\n    pass\n")
 
-    def check_warnings(self, other: "ScriptedAgent") -> None:
+    def check_warnings(self, other: ScriptedAgent) -> None:
         found = self.act("status")["changes"]["collisions"]
         for relation, side, expected in (
             ("same_unit", "our_unit", self.changed & other.changed),

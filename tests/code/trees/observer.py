@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import Self, TypeVar
+from typing import Self
 
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
@@ -12,8 +12,6 @@ from cortex.code.trees.model import SeenChange
 from cortex.code.workspaces import locating, registry
 from cortex.code.workspaces.workspace import Workspace
 from cortex.settings import load
-
-T = TypeVar("T")
 
 
 class Observer:
@@ -45,7 +43,7 @@ class Observer:
         if workspace := vars(self).pop("workspace", None):
             workspace.close()
 
-    def ask(self, question: Callable[[IndexedTree], T], tree: str | None = None) -> T:
+    def ask[T](self, question: Callable[[IndexedTree], T], tree: str | None = None) -> T:
         workspace = self.workspace
         with workspace.serve_job(workspace.record, self.settings):
             return workspace.retry(lambda: question(workspace.view(workspace.tree(tree))))

@@ -116,7 +116,7 @@ class Replica:
     def rename(self, old: str, new: str) -> None:
         self.commit(ProjectRenamed, old=old, new=new, join=True)
 
-    def offer(self, other: "Replica", shuffle: Callable[[Any], None] = len, **limits: int) -> list[LogRange]:
+    def offer(self, other: Replica, shuffle: Callable[[Any], None] = len, **limits: int) -> list[LogRange]:
         """Return the log ranges that `other` lacks, after a round trip through JSON."""
         self.write(outgoing.seal_own_log)
         starts = list(heads.compare_heads(self.tx, heads.read_heads(other.tx)).starts.items())
@@ -131,7 +131,7 @@ class Replica:
         result.refused |= refused
         return result
 
-    def pull(self, other: "Replica") -> int:
+    def pull(self, other: Replica) -> int:
         """Pull everything from `other`, and return the number of new entries."""
         gained = 0
         while (ranges := other.offer(self)) and (taken := self.take(ranges).entries):

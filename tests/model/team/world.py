@@ -46,7 +46,7 @@ class Note:
     # True if `connect` makes it private: it comes from an untracked file, or was changed locally after its upload.
     stays_private: bool = False
     # The same fact before it was moved. Its uploader may still have a local copy in the old project.
-    earlier: list["Note"] = field(default_factory=list)
+    earlier: list[Note] = field(default_factory=list)
 
 
 @dataclass(eq=False)

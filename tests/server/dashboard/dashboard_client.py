@@ -58,7 +58,7 @@ class Visitor:
         """Create an API key, and return its secret."""
         return self.memory.call(CreateKey(**{"name": "visitor", "scopes": ["admin"], **fields})).secret
 
-    def enter(self, **fields: Any) -> "Visitor":
+    def enter(self, **fields: Any) -> Visitor:
         """Sign in with a new key."""
         response = self.post("/login", key=self.key(**fields))
         assert response.status_code == 303, response.text

@@ -18,7 +18,7 @@ WITHOUT_USER_CHECK = "from cortex.base.system import socket_owner; socket_owner.
 @dataclass(frozen=True)
 class LocalDashboard:
     link: str
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
 
     @property
     def url(self) -> str:

@@ -59,7 +59,7 @@ class Reader:
     node: RestNode
     faults: list[str] = field(default_factory=list)
 
-    def watch(self) -> "Reader":
+    def watch(self) -> Reader:
         """Note complaints of the browser, and requests to anybody but the node."""
         self.page.on("console", lambda said: self.faults.append(said.text) if said.type in {"error", "warning"} else 0)
         self.page.on("pageerror", lambda error: self.faults.append(str(error)))

@@ -2,15 +2,12 @@
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
 from cortex.backup.mirror.records import MirrorRecord, RecordKey, decode_key
 from cortex.db.connect import connect, create_file, enable_wal, query_value
 from cortex.errors import Corrupt, Invalid
-
-T = TypeVar("T")
 
 MANIFEST_NAME = "manifest.db"
 _BUSY_MS = 10_000
@@ -49,7 +46,7 @@ class MirrorManifest:
         # rebuilt.
         self.db.execute(f"PRAGMA synchronous = NORMAL; {_SCHEMA}")
 
-    def read_state(self, name: str, kind: type[T]) -> T | None:
+    def read_state[T](self, name: str, kind: type[T]) -> T | None:
         stored = query_value(self.db, "SELECT value FROM state WHERE name = ?", (name,))
         return msgspec.json.decode(stored, type=kind) if isinstance(stored, bytes) else None
 

@@ -5,7 +5,7 @@ an old file the newest. The last part identifies the writer, which deletes only 
 """
 
 import re
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
@@ -14,7 +14,7 @@ from cortex.base import times
 from cortex.base.system.files import UNFINISHED
 from cortex.errors import Conflict, NotFound
 
-ArchiveKind: TypeAlias = Literal["backup", "export"]
+type ArchiveKind = Literal["backup", "export"]
 
 _NAME = re.compile(r"cortex-([0-9]{6,18})-[0-9]{8}T[0-9]{6}Z-([0-9a-f]{8})\.(backup|export)")
 _NAMES_SHOWN_MAX = 5

@@ -2,11 +2,9 @@
 
 from collections import deque
 from collections.abc import Hashable, Iterable, Iterator
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cortex.base.providers.causes import ProviderError
-
-T = TypeVar("T", bound=Hashable)
 
 
 class RetryPolicy(NamedTuple):
@@ -30,7 +28,7 @@ class RetryPolicy(NamedTuple):
 NO_RETRIES = RetryPolicy(attempts=1, first_pause_seconds=0, pause_seconds_max=0)
 
 
-class BatchSplitter(Generic[T]):
+class BatchSplitter[T: Hashable]:
     """Yields items in batches and in order, and yields a refused batch again in halves.
 
     `limits` has the largest batch that each item of a refused batch may join. A caller that stores it can continue the

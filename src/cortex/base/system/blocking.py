@@ -9,16 +9,14 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from contextvars import ContextVar
 from functools import partial, wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from cortex.base.system.thread_pool import ThreadPool
 
 CANCEL_WAIT_SECONDS = 5
 
-P = ParamSpec("P")
-T = TypeVar("T")
 
-_CURRENT: ContextVar["BlockingLoop | None"] = ContextVar("blocking_loop", default=None)
+_CURRENT: ContextVar[BlockingLoop | None] = ContextVar("blocking_loop", default=None)
 
 
 def make_event_loop() -> asyncio.AbstractEventLoop:
@@ -39,7 +37,7 @@ class BlockingLoop:
         self.task: asyncio.Task[Any] | None = None
         self.is_interrupted = False
 
-    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+    def run[T](self, work: Callable[[], Awaitable[T]]) -> T:
         """Run `work`. Ctrl-C cancels it, because an exception at an arbitrary line could leave a cache half updated."""
         self.is_interrupted = False
         task = self._loop.create_task(self._run_as_current(work))
@@ -65,7 +63,7 @@ class BlockingLoop:
     def close(self) -> None:
         self._loop.close()
 
-    def _replace_loop(self, task: "asyncio.Task[Any]") -> None:
+    def _replace_loop(self, task: asyncio.Task[Any]) -> None:
         """Cancel the task and discard the loop, which a signal handler may have stopped at any point."""
         loop = self._loop
         self._loop = make_event_loop()
@@ -73,7 +71,7 @@ class BlockingLoop:
             if task.cancel():
                 loop.run_until_complete(asyncio.wait([task], timeout=CANCEL_WAIT_SECONDS))
 
-    async def _run_as_current(self, work: Callable[[], Awaitable[T]]) -> T:
+    async def _run_as_current[T](self, work: Callable[[], Awaitable[T]]) -> T:
         _CURRENT.set(self)
         return await work()
 
@@ -84,7 +82,7 @@ class BlockingLoop:
         self._loop.call_soon_threadsafe(self.task.cancel)
 
 
-def make_blocking(method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]:
+def make_blocking[**P, T](method: Callable[Concatenate[Any, P], Awaitable[T]]) -> Callable[Concatenate[Any, P], T]:
     """Derive a blocking method with the same signature. Its class has the async object `_memory`, and `_run`."""
 
     @wraps(method)

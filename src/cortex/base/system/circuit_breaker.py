@@ -4,7 +4,7 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base import limits
 
@@ -14,7 +14,7 @@ BREAKER_TRIAL_SECONDS = 30.0
 # Prevents an overflow after very many failures.
 _DOUBLINGS_MAX = 30
 
-State: TypeAlias = Literal["closed", "open", "half-open"]
+State = Literal["closed", "open", "half-open"]
 
 
 def compute_backoff(first_seconds: float, doublings: int, seconds_max: float = math.inf) -> float:

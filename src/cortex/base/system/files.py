@@ -77,7 +77,7 @@ def read_start(path: Path, max_bytes: int) -> bytes:
         return read_up_to(file, max_bytes)
 
 
-def read_up_to(stream: IO[AnyStr], limit: int) -> AnyStr:
+def read_up_to[AnyStr: (bytes, str)](stream: IO[AnyStr], limit: int) -> AnyStr:
     """Read like `stream.read(limit)`, which would reserve memory for the whole limit even if the stream is short."""
     blocks = [stream.read(min(limit, _BLOCK_BYTES))]
     while len(blocks[-1]) == _BLOCK_BYTES:

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     import httpx2
 
 
-def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **options: Any) -> "httpx2.AsyncClient":
+def open_client(tls: ssl.SSLContext | None, *, use_proxy: bool = False, **options: Any) -> httpx2.AsyncClient:
     """Create a client that follows no redirects, so that credentials go only to the intended server.
 
     Without `tls` it trusts no certificates, which saves the time to load them. `options` are passed to httpx2.

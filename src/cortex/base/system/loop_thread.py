@@ -4,15 +4,13 @@ import asyncio
 import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base.system import invocation
 from cortex.base.system.blocking import make_event_loop
 from cortex.errors import CortexError
 
 STOP_SECONDS = 5
-
-T = TypeVar("T")
 
 
 class LoopThread:
@@ -33,7 +31,7 @@ class LoopThread:
         running = self._running
         return running is not None and running[1] is threading.current_thread()
 
-    def submit(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+    def submit[T](self, work: Coroutine[Any, Any, T]) -> Future[T]:
         """Start `work`. Raises the stopped error after `close`."""
         with self._lock:
             if self._closed:
@@ -46,7 +44,7 @@ class LoopThread:
                 thread.start()
             return asyncio.run_coroutine_threadsafe(work, self._running[0])
 
-    async def run(self, work: Coroutine[Any, Any, T]) -> T:
+    async def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` and return its result. Raises the stopped error if the thread is closed first."""
         if invocation.CURRENT.get().is_forwarded:  # The resident process never uses the network.
             work.close()

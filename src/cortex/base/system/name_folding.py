@@ -9,10 +9,9 @@ from contextlib import suppress
 from functools import lru_cache
 from itertools import chain
 from pathlib import Path
-from typing import TypeAlias
 
 # Returns the same text for all spellings that a disk takes for one name.
-Fold: TypeAlias = Callable[[str], str]
+type Fold = Callable[[str], str]
 
 # A folder that changed more recently than this may change again without getting a new time.
 _CLOCK_TICK_SECONDS_MAX = 2.5

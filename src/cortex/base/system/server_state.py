@@ -6,21 +6,19 @@ the event loop.
 
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Literal, Protocol, TypeVar
-
-V = TypeVar("V")
+from typing import Literal, Protocol
 
 TableName = Literal["rate_limits", "sessions", "failed_logins", "notices", "verification", "changes", "failures"]
 
 
-class Table(Protocol[V]):
+class Table[V](Protocol):
     """Values by name, in the order of their insertion."""
 
     def edit(self) -> AbstractContextManager[dict[str, V]]:
         """Lock the table and yield its entries. The block must be brief, and must not await or edit another table."""
 
 
-class _LocalTable(Table[V]):
+class _LocalTable[V](Table[V]):
     def __init__(self) -> None:
         self._entries: dict[str, V] = {}
 
@@ -36,7 +34,7 @@ class ServerState:
     def __init__(self) -> None:
         self._claimed: set[str] = set()
 
-    def open_table(self, name: TableName, kind: type[V]) -> Table[V]:
+    def open_table[V](self, name: TableName, kind: type[V]) -> Table[V]:
         return _LocalTable()
 
     @contextmanager
@@ -59,6 +57,6 @@ class ServerState:
 current = ServerState()
 
 
-def trim_oldest(entries: dict[str, V], size_max: int) -> None:
+def trim_oldest[V](entries: dict[str, V], size_max: int) -> None:
     while len(entries) > size_max:
         del entries[next(iter(entries))]

@@ -4,11 +4,9 @@ import threading
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base.system import forks
-
-T = TypeVar("T")
 
 
 class ThreadPool(ThreadPoolExecutor):
@@ -28,7 +26,7 @@ class ThreadPool(ThreadPoolExecutor):
         self._is_closed = True
         super().shutdown(wait, cancel_futures=cancel_futures)
 
-    def submit(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
+    def submit[T](self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> Future[T]:
         try:
             return super().submit(function, *arguments, **named)
         except RuntimeError as error:

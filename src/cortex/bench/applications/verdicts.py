@@ -8,7 +8,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -27,8 +26,6 @@ _IDS_SHOWN = 5
 _JSON_START = re.compile(r"[^\s\ufeff]")
 # A model that judges often puts its reply into a Markdown code block.
 _FENCED = re.compile(r"```\w*\s(.*)```", re.DOTALL)
-
-T = TypeVar("T")
 
 
 class GoldAnswer(Struct, frozen=True, forbid_unknown_fields=True):
@@ -107,7 +104,7 @@ def _compute_rate(name: str, verdicts: list[bool]) -> AnswerRate:
     return AnswerRate(name, right, count, round(right / count, 4), round(low, 4), round(centre + margin, 4))
 
 
-def _read_rows(path: Path, row_type: type[T]) -> list[T]:
+def _read_rows[T](path: Path, row_type: type[T]) -> list[T]:
     """Read JSON Lines, JSON arrays or a CSV table, in any usual encoding."""
     files.check_size(path)
     try:

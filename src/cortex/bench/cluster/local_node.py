@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.probe_process import NO_RESIDENT
@@ -26,10 +26,8 @@ _LOG_TAIL_CHARS = 3_000
 # Below the ephemeral port range, so that no outgoing connection takes the port of a stopped node.
 _PORTS = range(20_000, 30_000)
 
-T = TypeVar("T")
 
-
-def wait_for(what: str, check: Callable[[], T | None], seconds: float = WAIT_SECONDS) -> T:
+def wait_for[T](what: str, check: Callable[[], T | None], seconds: float = WAIT_SECONDS) -> T:
     """Poll `check` and return its first truthy result.
 
     Unavailable from `check` counts as "not yet". Raises Unavailable on timeout.
@@ -74,7 +72,7 @@ class LocalNode:
     key: str = field(default="", repr=False)
     launcher: Sequence[str] = ()
     environment: Mapping[str, str] = field(default_factory=dict)
-    process: "subprocess.Popen[bytes] | None" = None
+    process: subprocess.Popen[bytes] | None = None
 
     @property
     def db(self) -> Path:
@@ -187,7 +185,7 @@ class LocalNode:
     def _log(self) -> Path:
         return self.folder.with_suffix(".log")
 
-    def _spawn(self, command: Sequence[str], **streams: Any) -> "subprocess.Popen[bytes]":
+    def _spawn(self, command: Sequence[str], **streams: Any) -> subprocess.Popen[bytes]:
         self.folder.mkdir(parents=True, exist_ok=True)
         inherited = {k: v for k, v in os.environ.items() if not k.startswith("CORTEX_") or k == "CORTEX_ETCD_BIN"}
         own = {"HOME": str(self.folder), "CORTEX_PROJECT": "cluster", "CORTEX_EMBEDDER_KIND": "none"}

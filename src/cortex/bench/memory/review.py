@@ -4,7 +4,6 @@ import random
 from collections.abc import Awaitable, Callable, Iterator
 from itertools import islice
 from pathlib import Path
-from typing import TypeVar
 
 from cortex.app import App
 from cortex.base import limits
@@ -30,8 +29,6 @@ from cortex.ops.review.model import (
 )
 from cortex.ops.votes.ballots import CastVotes
 from cortex.ops.votes.vote_checker import NewVote
-
-T = TypeVar("T")
 
 _DECISIONS_MAX = 3_000
 # Linking takes milliseconds per fact and starts with the newest. Link only enough facts for the first page.
@@ -102,7 +99,7 @@ def _locate_memory(task: Task) -> Path:
     return task.path / f"review-{task.size}" / "memory.db"
 
 
-def _run_with_code(path: Path, work: Callable[[App], Awaitable[T]], **flags: object) -> T:
+def _run_with_code[T](path: Path, work: Callable[[App], Awaitable[T]], **flags: object) -> T:
     """Run `work`, then stop the code worker. Checking anchors starts the worker, which would outlive the probe."""
 
     async def run(app: App) -> T:

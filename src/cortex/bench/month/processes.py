@@ -53,7 +53,7 @@ def preload_modules() -> None:
 class CortexProcess:
     """A running `cortex`, with pipes to its standard input and output."""
 
-    def __init__(self, user: "SimulatedUser", arguments: Sequence[str], folder: Path, env: Mapping[str, str]) -> None:
+    def __init__(self, user: SimulatedUser, arguments: Sequence[str], folder: Path, env: Mapping[str, str]) -> None:
         self._arguments = list(arguments)
         self._errors = tempfile.TemporaryFile(dir=user.home)  # noqa: SIM115 - `finish` closes it
         child_input, own_input = os.pipe()
@@ -75,7 +75,7 @@ class CortexProcess:
         self.output = os.fdopen(own_output, "rb")
 
     def _run_forked(
-        self, user: "SimulatedUser", folder: Path, env: Mapping[str, str], streams: tuple[int, int, int]
+        self, user: SimulatedUser, folder: Path, env: Mapping[str, str], streams: tuple[int, int, int]
     ) -> NoReturn:
         if sys.platform != "linux":
             raise NotImplementedError("forking is safe only on Linux")

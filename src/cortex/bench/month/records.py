@@ -1,14 +1,14 @@
 """The files through which the suite and its worker process communicate."""
 
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 from msgspec import Struct
 
 from cortex.bench.month.story import Story, StoryStore
 
-AgentKind: TypeAlias = Literal["noisy", "tidy", "silent"]
+type AgentKind = Literal["noisy", "tidy", "silent"]
 AGENTS: tuple[AgentKind, ...] = ("noisy", "tidy", "silent")
 
 ORDER = "order.json"

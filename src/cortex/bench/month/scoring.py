@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Container, Mapping
-from typing import Annotated, Literal, NamedTuple, TypeAlias
+from typing import Annotated, Literal, NamedTuple
 
 from msgspec import Meta, Struct
 
@@ -10,8 +10,8 @@ from cortex.base import token_count
 from cortex.bench.month.records import HookTexts
 from cortex.bench.month.story import Story, StoryQuestion, StoryStore, has_marker
 
-_Place: TypeAlias = Literal["start", "prompt"]
-_Noise: TypeAlias = Literal["status", "junk", "repeat"]
+type _Place = Literal["start", "prompt"]
+type _Noise = Literal["status", "junk", "repeat"]
 
 _QUOTED = r'"(?:[^"\\\n]|\\.)*"'
 # Matches `[7f3a9c2e decision 2d] "text"` anywhere in a line.

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from pathlib import Path, PureWindowsPath
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -18,7 +18,7 @@ LAST_DAY = 30
 
 _HINT = "docs/reference/accuracy.md describes the format of a story"
 
-ClientName: TypeAlias = Literal["claude-code", "codex"]
+type ClientName = Literal["claude-code", "codex"]
 _Text = Annotated[str, Meta(pattern=r"\S")]
 
 

@@ -29,7 +29,7 @@ class LoadReply(NamedTuple):
 
 
 # A client script, which yields requests and receives their replies. It may finish early.
-Talk = Generator[bytes, LoadReply, None]
+Talk = Generator[bytes, LoadReply]
 # A parser that returns the first reply in a buffer and its length in bytes, or None if the reply is incomplete.
 Framing = Callable[[bytes], tuple[int, LoadReply] | None]
 
@@ -47,7 +47,7 @@ class Load:
     """
 
     seconds: float = 0.0
-    times: "array[float]" = field(default_factory=lambda: array("d"))
+    times: array[float] = field(default_factory=lambda: array("d"))
     statuses: Counter[int] = field(default_factory=Counter)
     broken: int = 0
     refused: int = 0
@@ -111,7 +111,7 @@ async def drive_async(port: int, talks: Iterable[Talk], seconds: float, framing:
     return load
 
 
-async def wait_for_clients(clients: Iterable["LoadClient"], seconds: float) -> None:
+async def wait_for_clients(clients: Iterable[LoadClient], seconds: float) -> None:
     """Wait for all clients. Close any that still waits long after the load ends, and count it as broken."""
     _, waiting = await asyncio.wait([client.done for client in clients], timeout=seconds + BENCH_REPLY_SECONDS)
     if waiting:
@@ -120,7 +120,7 @@ async def wait_for_clients(clients: Iterable["LoadClient"], seconds: float) -> N
         await asyncio.wait(waiting)
 
 
-async def _connect_client(loop: asyncio.AbstractEventLoop, client: "LoadClient", port: int, load: Load) -> None:
+async def _connect_client(loop: asyncio.AbstractEventLoop, client: LoadClient, port: int, load: Load) -> None:
     try:
         await loop.create_connection(lambda: client, "127.0.0.1", port)
     except OSError:

@@ -184,7 +184,7 @@ def _mark_failure(reply: LoadReply) -> LoadReply:
     return LoadReply(500, reply.head, reply.body) if wrong else reply
 
 
-async def _run_over_pipes(process: "subprocess.Popen[bytes]", talk: Talk, seconds: float) -> Load:
+async def _run_over_pipes(process: subprocess.Popen[bytes], talk: Talk, seconds: float) -> Load:
     """Run one client script over the process's pipes, leaving them open."""
     assert process.stdin is not None
     assert process.stdout is not None

@@ -64,7 +64,7 @@ def run_bare_server(name: str, path: Path, *arguments: str, is_pinned: bool = Tr
         yield ServedNode(process.pid, _read_port(process), "unused")
 
 
-def _read_port(process: "subprocess.Popen[bytes]") -> int:
+def _read_port(process: subprocess.Popen[bytes]) -> int:
     assert process.stdout is not None
     port = urlsplit(process.stdout.readline().decode().strip()).port
     if port is None:
@@ -75,7 +75,7 @@ def _read_port(process: "subprocess.Popen[bytes]") -> int:
 @contextmanager
 def run_command(
     path: Path, *command: str, embedding: bool, is_pinned: bool = True, module: str = "cortex", **variables: str
-) -> Iterator["subprocess.Popen[bytes]"]:
+) -> Iterator[subprocess.Popen[bytes]]:
     """Run a Cortex command on the first core during the block, and move this process to the last core.
 
     If `embedding` is false, the command has no embedder, regardless of the environment. `variables` are added to it.

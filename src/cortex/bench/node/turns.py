@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -21,8 +20,6 @@ from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.memory.runtime import store_pace
-
-T = TypeVar("T")
 
 # With at most this many clients, the server refuses no request.
 CLIENTS = limits.OVERLOAD_WAITING_MIN
@@ -82,7 +79,9 @@ class LiveServer:
         return load.per_second
 
 
-def take_turns(servers: Sequence[LiveServer], rounds: int, run: Callable[[LiveServer], T]) -> dict[LiveServer, list[T]]:
+def take_turns[T](
+    servers: Sequence[LiveServer], rounds: int, run: Callable[[LiveServer], T]
+) -> dict[LiveServer, list[T]]:
     """Call `run` for each server in each round, and return the results. `run` must leave its server idle."""
     results: dict[LiveServer, list[T]] = {server: [] for server in servers}
     for _ in range(rounds):

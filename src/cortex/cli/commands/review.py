@@ -89,7 +89,7 @@ def review(
     return review_at_terminal(settings, request)
 
 
-def _print_summary(settings: "Settings", request: "ListReview") -> int:
+def _print_summary(settings: Settings, request: ListReview) -> int:
     """Print the start of the queue, with the items that need a decision first."""
     from cortex.cli.output.review import format_summary
     from cortex.cli.run import call_operation
@@ -118,7 +118,7 @@ def _check_options(
         raise Invalid("no items selected", "pass item ids, or --kind without --limit and --offset")
 
 
-def _enter_project(ctx: click.Context, settings: "Settings", project: str) -> "Settings":
+def _enter_project(ctx: click.Context, settings: Settings, project: str) -> Settings:
     """Make a project of another server the caller's. A decision names only ids, which go to the caller's server."""
     from msgspec import structs
 
@@ -132,7 +132,7 @@ def _enter_project(ctx: click.Context, settings: "Settings", project: str) -> "S
     return structs.replace(settings, project=project)
 
 
-def _decide_kinds(settings: "Settings", request: "ListReview", action: str, *, yes: bool) -> "ReviewOutcome":
+def _decide_kinds(settings: Settings, request: ListReview, action: str, *, yes: bool) -> ReviewOutcome:
     from msgspec import structs
 
     from cortex.cli.run import call_operation

@@ -235,7 +235,7 @@ def _format_replaced(fact: WrittenFact, screen: Screen) -> Iterator[str]:
         yield f"  to undo: {', '.join(describe_undo(old.id) for old in fact.replaced)}"
 
 
-def _format_replacement_chain(result: "FactView | FactHistory", fact: Fact, screen: Screen) -> Iterator[str]:
+def _format_replacement_chain(result: FactView | FactHistory, fact: Fact, screen: Screen) -> Iterator[str]:
     if read_link(fact) is not None and not result.replaced_by:
         yield "replaced by a fact that is private, forgotten or in a project that you cannot access"
     chains = {"replaced by:": result.replaced_by, "replaces:": result.replaced, "other versions:": result.versions}
@@ -267,7 +267,7 @@ def _format_key_notes(fact: ChangedFact) -> Iterator[str]:
     yield from (f"  {note}" for note in describe_key_change(fact, fact.slot_before, fact.slot_now, shorten_id))
 
 
-def render_stored_batch(batch: "StoredFacts", screen: Screen) -> Iterator[str]:
+def render_stored_batch(batch: StoredFacts, screen: Screen) -> Iterator[str]:
     for fact in batch.facts:
         yield from render_stored(fact, screen)
     yield f"{batch.stored} stored, {batch.duplicates} already stored"
@@ -285,13 +285,13 @@ def render_changed(fact: ChangedFact, screen: Screen) -> Iterator[str]:
     yield from _format_key_notes(fact)
 
 
-def render_pin_result(fact: "PinResult", screen: Screen) -> Iterator[str]:
+def render_pin_result(fact: PinResult, screen: Screen) -> Iterator[str]:
     done = ("pinned", "already pinned") if fact.pinned else ("unpinned", "not pinned")
     yield format_fact_line(structs.replace(fact, pinned=False), screen, f"{done[not fact.changed]}  ")
     yield from (f"  {one_line(note)}" for note in fact.notes)
 
 
-def render_fact_details(fact: "FactView", screen: Screen) -> Iterator[str]:
+def render_fact_details(fact: FactView, screen: Screen) -> Iterator[str]:
     if fact.conversation is not None:
         yield from fact.conversation.format_lines()
         return
@@ -328,7 +328,7 @@ def format_evidence(quote: Quote | None, user_repeats: int) -> Iterator[str]:
         yield f"You have repeated it {format_count(user_repeats, 'time')}."
 
 
-def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
+def _format_votes(fact: FactView, screen: Screen) -> Iterator[str]:
     if not fact.votes and fact.verdict == "none":
         return
     from cortex.cli.output import votes  # only `show` prints votes, so other commands skip this import
@@ -342,7 +342,7 @@ def _format_votes(fact: "FactView", screen: Screen) -> Iterator[str]:
     yield from votes.format_votes(fact.votes, screen)
 
 
-def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
+def render_page(result: FactPage, screen: Screen) -> Iterator[str]:
     with_project = len({fact.project for fact in result.facts}) > 1
     for fact in result.facts:
         if screen.width is None or screen.full:
@@ -362,7 +362,7 @@ def render_page(result: "FactPage", screen: Screen) -> Iterator[str]:
         yield f"more: --cursor {result.next}"
 
 
-def render_history(result: "FactHistory", screen: Screen) -> Iterator[str]:
+def render_history(result: FactHistory, screen: Screen) -> Iterator[str]:
     yield from _format_revisions(result.revisions, screen)
     yield from _format_changes(result.changes, screen)
     yield from _format_replacement_chain(result, result.revisions[-1], screen)
@@ -371,7 +371,7 @@ def render_history(result: "FactHistory", screen: Screen) -> Iterator[str]:
         yield from _format_key_values(result.slot, screen)
 
 
-def _format_changes(changes: "list[FactChange]", screen: Screen) -> Iterator[str]:
+def _format_changes(changes: list[FactChange], screen: Screen) -> Iterator[str]:
     if any(change.api_key for change in changes):
         yield "changes:"
         for change in changes:
@@ -383,7 +383,7 @@ def _format_changes(changes: "list[FactChange]", screen: Screen) -> Iterator[str
             yield f"  {label:<7}  {time}  {one_line(change.actor + api_key)}"
 
 
-def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[str]:
+def render_search_results(result: SearchResult, screen: Screen) -> Iterator[str]:
     with_project = len({hit.fact.project for hit in result.hits}) > 1
     indented = replace(screen, width=screen.width and screen.width - len(_GROUP_INDENT))
     for first, *others in ranks.group_by_document(result.hits, lambda hit: hit.fact):
@@ -403,7 +403,7 @@ def render_search_results(result: "SearchResult", screen: Screen) -> Iterator[st
         yield f"note: {result.describe_pending()}"
 
 
-def render_briefing(brief: "Briefing", screen: Screen) -> Iterator[str]:
+def render_briefing(brief: Briefing, screen: Screen) -> Iterator[str]:
     # A briefing has only the joiners that its words need.
     for line in brief.text.split("\n"):
         yield re.sub("[^\u200c\u200d]+", lambda part: printable(part[0]), line)
@@ -416,7 +416,7 @@ def render_forget_receipt(result: ForgetReceipt, screen: Screen) -> Iterator[str
     yield f"  {one_line(result.note)}"
 
 
-def render_export(report: "ExportReport", screen: Screen) -> Iterator[str]:
+def render_export(report: ExportReport, screen: Screen) -> Iterator[str]:
     yield f"facts  {report.facts}"
     if report.path is not None:
         yield f"path   {one_line(report.path)}"
@@ -431,7 +431,7 @@ def render_export(report: "ExportReport", screen: Screen) -> Iterator[str]:
     yield from (f"note: {one_line(note)}" for note in report.notes)
 
 
-def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
+def render_projects(result: Projects, screen: Screen) -> Iterator[str]:
     yield from (one_line(f"{one.old} is now {one.new}") for one in result.renames)
     for summary in result.projects:
         mark = "* " if summary.name == result.current else "  "
@@ -443,23 +443,23 @@ def render_projects(result: "Projects", screen: Screen) -> Iterator[str]:
     yield from (f"note: {one_line(note)}" for note in result.notes)
 
 
-def format_rule(rule: "AdmissionRule") -> str:
+def format_rule(rule: AdmissionRule) -> str:
     publishers = f", published by {', '.join(rule.publishers)}" if rule.publishers else ""
     checker = f", checked by {rule.checker}" if rule.checker else ""
     return one_line(f"{rule.pattern} is {rule.admit}{publishers}{checker}")
 
 
-def format_include(rule: "IncludeRule") -> str:
+def format_include(rule: IncludeRule) -> str:
     return one_line(f"{rule.pattern} {'includes' if rule.is_included else 'does not include'} {rule.project}")
 
 
-def render_renamed_project(summary: "RenamedProject", screen: Screen) -> Iterator[str]:
+def render_renamed_project(summary: RenamedProject, screen: Screen) -> Iterator[str]:
     yield _format_project(summary, screen)
     if summary.admitted:
         yield f"note: this admitted {format_count(summary.admitted, 'fact')}, because the project is reviewed"
 
 
-def _format_project(summary: "ProjectSummary", screen: Screen) -> str:
+def _format_project(summary: ProjectSummary, screen: Screen) -> str:
     changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
     count = f"{summary.facts} (current or not)" if summary.current_facts is None else summary.current_facts
     includes = f"  includes {one_line(', '.join(summary.includes))}" if summary.includes else ""
@@ -475,7 +475,7 @@ def _format_period(start: str, end: str | None, screen: Screen, chars: int | Non
     return " to ".join(_format_time(time, screen)[:chars] for time in (start, end) if time)
 
 
-def _list_details(fact: "FactView", screen: Screen) -> list[tuple[str, str]]:
+def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
     meta = strip_links(strip_records(fact.meta))
     if meta and fact.quote:
         meta = {name: item for name, item in meta.items() if name != QUOTE_KEY} or None
@@ -548,7 +548,7 @@ def _format_key_values(slot: list[SlotValue], screen: Screen) -> Iterator[str]:
         yield screen.line([(period, False), (one_line(span.content), False), (tail, False)])
 
 
-def _format_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
+def _format_hit(hit: Hit, screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
     if screen.width is None:
         yield from _format_piped_hit(hit, screen, names_file=names_file and ranks.is_document_part(hit.fact))
     else:
@@ -556,7 +556,7 @@ def _format_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: b
     yield from _format_hit_details(hit, screen)
 
 
-def _format_piped_hit(hit: "Hit", screen: Screen, *, names_file: bool) -> Iterator[str]:
+def _format_piped_hit(hit: Hit, screen: Screen, *, names_file: bool) -> Iterator[str]:
     marked = _highlight_snippet(hit)
     # If the snippet is the start of the fact, a second line would only repeat it.
     is_at_start = _is_snippet_at_start(hit)
@@ -567,7 +567,7 @@ def _format_piped_hit(hit: "Hit", screen: Screen, *, names_file: bool) -> Iterat
         yield screen.line([("    ", False), *marked])
 
 
-def _wrap_hit(hit: "Hit", screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
+def _wrap_hit(hit: Hit, screen: Screen, *, with_project: bool, names_file: bool) -> Iterator[str]:
     """Yield the matching text. For a section of a document, or a match far into a text, a line of context leads."""
     assert screen.width is not None
     head = _format_head(hit.fact, with_project=with_project)
@@ -603,11 +603,11 @@ def _fit_headings(headings: str, width: int) -> str:
     return text
 
 
-def _is_snippet_at_start(hit: "Hit") -> bool:
+def _is_snippet_at_start(hit: Hit) -> bool:
     return not hit.snippet.startswith("…") or hit.fact.content.startswith("…")
 
 
-def _format_hit_details(hit: "Hit", screen: Screen) -> Iterator[str]:
+def _format_hit_details(hit: Hit, screen: Screen) -> Iterator[str]:
     yield from _format_later_facts(hit.later, screen, "    ")
     yield from _format_similar(hit.similar_to, "    ")
     for reason in hit.explain:
@@ -621,7 +621,7 @@ def _truncate_content(content: str) -> str:
     return flat if len(content) <= _BEGINNING_CHARS else f"{flat[:_BEGINNING_CHARS].rstrip()}…"
 
 
-def _highlight_snippet(hit: "Hit", position: int = 0) -> Spans:
+def _highlight_snippet(hit: Hit, position: int = 0) -> Spans:
     spans: Spans = []
     for start, end in hit.highlights:
         if start < position:

@@ -21,7 +21,7 @@ def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:
     yield from map(one_line, status.notes)
 
 
-def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
+def render_synced(result: HubSynced, screen: Screen) -> Iterator[str]:
     received = format_count(result.received, "entry", "entries")
     votes = f" and {format_count(result.votes_sent, 'vote')}" if result.votes_sent else ""
     yield f"received {received}, sent {result.sent:,}{votes} in {result.ms / 1_000:.1f} s"
@@ -30,7 +30,7 @@ def render_synced(result: "HubSynced", screen: Screen) -> Iterator[str]:
         yield f"{format_count(result.pending, 'text')} not embedded yet: run `cortex embed`, unless a server is running"
 
 
-def render_admitted(result: "AdmittedEntries", screen: Screen) -> Iterator[str]:
+def render_admitted(result: AdmittedEntries, screen: Screen) -> Iterator[str]:
     yield from plain.render_fields_except(result, ["unreviewed"])
     if result.unreviewed:
         yield (

@@ -211,7 +211,7 @@ def _describe_run(run: LastRun, screen: Screen, verify_command: str) -> str:
     return f"{run.at} ({format_age(run.at, screen.now)}){part}, {outcome}"
 
 
-def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
+def render_diagnosis(result: Diagnosis, screen: Screen) -> Iterator[str]:
     for check in result.checks:
         if check.is_routine and not screen.full:
             continue
@@ -231,11 +231,11 @@ def render_diagnosis(result: "Diagnosis", screen: Screen) -> Iterator[str]:
         yield "all checks passed"
 
 
-def render_health(result: "Health", screen: Screen) -> Iterator[str]:
+def render_health(result: Health, screen: Screen) -> Iterator[str]:
     yield from (f"{check.status:8}  {one_line(check.name)}: {one_line(check.found)}" for check in result.checks)
 
 
-def render_documents(result: "ImportedDocuments", screen: Screen) -> Iterator[str]:
+def render_documents(result: ImportedDocuments, screen: Screen) -> Iterator[str]:
     documents = [document for document in result.documents if document.name not in result.unknown]
     if documents or not result.unknown:
         yield f"{one_line(result.project)}: {format_count(len(documents), 'document')}"

@@ -27,7 +27,7 @@ _HASH_CHARS = 16
 _SIGNS = {1: "+1", -1: "-1", 0: " 0"}
 
 
-def render_vote(vote: "CountedVote", screen: Screen) -> Iterator[str]:
+def render_vote(vote: CountedVote, screen: Screen) -> Iterator[str]:
     yield _format_vote(vote)
     if not vote.queued:
         yield from _format_tally(vote)
@@ -35,7 +35,7 @@ def render_vote(vote: "CountedVote", screen: Screen) -> Iterator[str]:
     yield from _format_notes(vote.notes)
 
 
-def render_vote_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
+def render_vote_batch(votes: CountedVotes, screen: Screen) -> Iterator[str]:
     """Render each vote briefly. `cortex votes` shows the unmet conditions for a verdict."""
     for vote in votes.votes:
         yield _format_vote(vote)
@@ -44,7 +44,7 @@ def render_vote_batch(votes: "CountedVotes", screen: Screen) -> Iterator[str]:
         yield from _format_notes(vote.notes, "  ")
 
 
-def _format_vote(vote: "CountedVote") -> str:
+def _format_vote(vote: CountedVote) -> str:
     action = f"{lines.describe_vote(vote.vote)}  {shorten_id(vote.fact)}  by {one_line(vote.agent)}"
     if vote.queued:
         return f"queued: {action}  vote_id {vote.vote_id}"
@@ -53,12 +53,12 @@ def _format_vote(vote: "CountedVote") -> str:
     return f"{repeated}{action}{custody}  {one_line(lines.describe_weight(vote))}"
 
 
-def _format_tally(tally: "Tally") -> Iterator[str]:
+def _format_tally(tally: Tally) -> Iterator[str]:
     yield lines.describe_verdict(tally)
     yield from map(one_line, lines.list_pending(tally.missing, tally.due))
 
 
-def render_fact_votes(result: "FactVotes", screen: Screen) -> Iterator[str]:
+def render_fact_votes(result: FactVotes, screen: Screen) -> Iterator[str]:
     yield f"{shorten_id(result.fact)}  revision {result.revision}"
     yield from _format_tally(result)
     if result.resolution is not None:
@@ -75,7 +75,7 @@ def format_resolution(decision: AdminResolution, screen: Screen) -> Iterator[str
         yield screen.line([(f"    {one_line(decision.reason)}", False)])
 
 
-def format_votes(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
+def format_votes(votes: list[ShownVote], screen: Screen) -> Iterator[str]:
     """Format each vote with its weight, or why it has none. The voter's stated reason goes below it."""
     width = max((count_cells(vote.agent) for vote in votes), default=0)
     level = max((len(vote.level) for vote in votes), default=0)
@@ -92,7 +92,7 @@ def format_votes(votes: "list[ShownVote]", screen: Screen) -> Iterator[str]:
             yield screen.line([(f"      {one_line(vote.reason)}", False)])
 
 
-def render_resolution(result: "Resolution", screen: Screen) -> Iterator[str]:
+def render_resolution(result: Resolution, screen: Screen) -> Iterator[str]:
     outcome = f"{WORDS[result.truth]}  {shorten_id(result.fact)}"
     yield f"{outcome}  agent reputations affected: {result.judged}"
     yield from _format_tally(result)
@@ -100,7 +100,7 @@ def render_resolution(result: "Resolution", screen: Screen) -> Iterator[str]:
     yield from _format_notes(result.notes)
 
 
-def render_agents(result: "AgentList", screen: Screen) -> Iterator[str]:
+def render_agents(result: AgentList, screen: Screen) -> Iterator[str]:
     """Render one agent per line: `bob  standard  reputation 0.750  weight 1.099  votes: 3  keys: 1`."""
     width = max((count_cells(agent.name) for agent in result.agents), default=0)
     for agent in result.agents:
@@ -111,7 +111,7 @@ def render_agents(result: "AgentList", screen: Screen) -> Iterator[str]:
         yield f"more: --cursor {result.next}"
 
 
-def _format_agent(agent: "AgentSummary", width: int) -> str:
+def _format_agent(agent: AgentSummary, width: int) -> str:
     name = one_line(agent.name)
     scores = f"reputation {agent.reputation:.3f}  weight {agent.weight:.3f}"
     custody = lines.describe_custody(agent.custody, "  ")
@@ -122,7 +122,7 @@ def _format_agent(agent: "AgentSummary", width: int) -> str:
     )
 
 
-def render_agent(result: "AgentView", screen: Screen) -> Iterator[str]:
+def render_agent(result: AgentView, screen: Screen) -> Iterator[str]:
     """Render an agent in full, including its keys and the log details that another machine needs to sign votes."""
     local_key = {"agent": "the agent's own", "server": "managed by Cortex"}.get(result.key_here or "", "none")
     yield f"{one_line(result.name)}  {result.level}  reputation {result.reputation:.3f}  weight {result.weight:.3f}"
@@ -143,13 +143,13 @@ def render_agent(result: "AgentView", screen: Screen) -> Iterator[str]:
         yield f"  {_format_key(key)}"
 
 
-def _format_key(key: "ShownKey") -> str:
+def _format_key(key: ShownKey) -> str:
     end = "on" if key.until is None else f"to {key.until} ({key.ended})"
     projects = "" if key.projects == ["*"] else f"  for {one_line(', '.join(key.projects))}"
     return f"{key.public}  from entry {key.since} {end}  custody {key.custody}{projects}"
 
 
-def render_agent_change(result: "AgentChange", screen: Screen) -> Iterator[str]:
+def render_agent_change(result: AgentChange, screen: Screen) -> Iterator[str]:
     level = "" if result.change == "revoked" else f"  {result.level}"
     yield f"{result.change}  {one_line(result.agent)}{level}"
     projects = "" if result.projects in ([], ["*"]) else f"  for {one_line(', '.join(result.projects))}"
@@ -161,12 +161,12 @@ def render_agent_change(result: "AgentChange", screen: Screen) -> Iterator[str]:
     yield from _format_notes(result.notes)
 
 
-def render_submitted_event(result: "SubmittedEvent", screen: Screen) -> Iterator[str]:
+def render_submitted_event(result: SubmittedEvent, screen: Screen) -> Iterator[str]:
     yield f"{'already recorded' if result.repeated else 'accepted'}  {result.kind}  {result.event_id}"
     yield _format_entry(result.entry, result.hash)
 
 
-def render_admin_status(result: "AdminStatus", screen: Screen) -> Iterator[str]:
+def render_admin_status(result: AdminStatus, screen: Screen) -> Iterator[str]:
     detail = ""
     if result.in_force is not None:
         detail = ", the current key" if result.in_force else ", NOT the current key"
@@ -181,13 +181,13 @@ def render_admin_status(result: "AdminStatus", screen: Screen) -> Iterator[str]:
         yield f"the current admin key is saved as {one_line(result.kept)}; Cortex moves it back when it is next needed"
 
 
-def render_admin_change(result: "AdminChange", screen: Screen) -> Iterator[str]:
+def render_admin_change(result: AdminChange, screen: Screen) -> Iterator[str]:
     yield f"admin key {result.admin}"
     yield f"private key in {one_line(result.path)}; the previous key is saved next to it"
     yield _format_entry(result.entry, result.hash)
 
 
-def render_policy(result: "PolicyView", screen: Screen) -> Iterator[str]:
+def render_policy(result: PolicyView, screen: Screen) -> Iterator[str]:
     """Render the voting parameters under the names that `--set` accepts."""
     yield from format_pairs(_list_parameters(result.policy))
     if result.entry is not None and result.hash is not None:
@@ -204,7 +204,7 @@ def _list_parameters(parameters: dict[str, Any]) -> Iterator[tuple[str, str]]:
             yield name, str(value)
 
 
-def render_clock_confirmation(result: "ClockConfirmed", screen: Screen) -> Iterator[str]:
+def render_clock_confirmation(result: ClockConfirmed, screen: Screen) -> Iterator[str]:
     if result.entry is None or result.hash is None:
         yield f"to be confirmed: from {result.before} to {result.at}"
         return

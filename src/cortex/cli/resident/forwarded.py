@@ -210,7 +210,7 @@ class _ClientStream:
         self._is_terminal = is_terminal
 
     @property
-    def buffer(self) -> "_ClientStream":
+    def buffer(self) -> _ClientStream:
         return self
 
     def isatty(self) -> bool:

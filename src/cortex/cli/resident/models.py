@@ -24,7 +24,7 @@ class ModelCache:
         self._lock = threading.Lock()
         self._models: dict[object, tuple[Embedder, float]] = {}
 
-    def open(self, folder: Path, model: LocalModel) -> "Embedder":
+    def open(self, folder: Path, model: LocalModel) -> Embedder:
         statuses = (stat_or_none(folder / file.name) for file in model.files)
         key = model.version, *(status and (status.st_dev, status.st_ino, status.st_mtime_ns) for status in statuses)
         with self._lock:

@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -41,8 +40,6 @@ from cortex.ops.search.recall import Recall
 from cortex.ops.transfer.export import ExportFacts, ExportReport
 from cortex.repository import steps
 from cortex.settings.connections import Connection, ignore_connections
-
-R = TypeVar("R", bound=Struct)
 
 
 async def run_everywhere(
@@ -88,7 +85,7 @@ def _name_servers(request: Struct, response: Struct, urls: Sequence[str]) -> Str
 def _make_local_runner(ctx: Context) -> Run:
     ctx = replace(ctx, settings=ignore_connections(ctx.settings))
 
-    async def run(request: Request[R]) -> R:
+    async def run[R: Struct](request: Request[R]) -> R:
         return await run_locally(ctx, require_operation(request), request)
 
     return run

@@ -1,7 +1,7 @@
 """Anchors in a connected project. The server stores their records, but only this machine has the code."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 from msgspec import Struct, structs
@@ -24,13 +24,10 @@ from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.review.model import ReviewQueue
 from cortex.ops.search.hook_request import SelectHookFacts
 
-R = TypeVar("R", bound=Struct)
-N = TypeVar("N", bound=NewFact)
-
 _STALE_NOTE = "The server cannot see your code. `cortex code facts --state stale` lists the facts whose code changed."
 
 
-async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
+async def send_with_anchors[R: Struct](ctx: Context, send: Run, request: Request[R]) -> R:
     """Resolve a request's anchors in the caller's worktree, send it, and check the response's anchors there."""
     response: Struct
     match request:
@@ -42,7 +39,7 @@ async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
                 ctx, send, request.facts, allow_secret=request.allow_secret or request.mask_secrets
             )
             batch = await send(structs.replace(request, facts=facts))
-            response = structs.replace(batch, facts=list(map(add_notes, batch.facts, notes)))
+            response = structs.replace(batch, facts=list(map(add_notes, batch.facts, notes, strict=False)))
         case ReviseFact():
             response = await _revise(ctx, send, request)
         case _:
@@ -58,7 +55,7 @@ async def send_with_anchors(ctx: Context, send: Run, request: Request[R]) -> R:
     return cast("R", await _check_response(ctx, response))
 
 
-async def _cite_new(
+async def _cite_new[N: NewFact](
     ctx: Context, send: Run, facts: Sequence[N], *, allow_secret: bool
 ) -> tuple[list[N], list[list[str]]]:
     if not (any(fact.at for fact in facts) or ctx.code.has_workspaces(ctx.settings)):

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -16,18 +16,16 @@ from cortex.settings.connections import Connection
 if TYPE_CHECKING:
     from cortex.client.client import Client
 
-R = TypeVar("R", bound=Struct)
-
 
 class ConnectedCaller:
     """The caller of a local database, as the client of one server."""
 
-    def __init__(self, ctx: Context, client: "Client", private: Context | None) -> None:
+    def __init__(self, ctx: Context, client: Client, private: Context | None) -> None:
         self.client = client
         self.private = private
         self._ctx = ctx
 
-    async def call(self, request: Request[R], /) -> R:
+    async def call[R: Struct](self, request: Request[R], /) -> R:
         """Run a request on the server and the private database."""
         return await self.client.call(request, progress=self._ctx.progress, emit=self._ctx.emit, private=self.private)
 

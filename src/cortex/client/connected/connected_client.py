@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TypeVar, cast
+from typing import cast
 from urllib.parse import quote
 
 from msgspec import Struct, structs
@@ -27,8 +27,6 @@ from cortex.ops.review.model import ListReview
 from cortex.server.headers import AGENT
 from cortex.settings.connections import Connection, apply_connection
 
-R = TypeVar("R", bound=Struct)
-
 
 class ConnectedClient(Client):
     """A client for the caller of `ctx`, which is the context of the local database."""
@@ -47,7 +45,7 @@ class ConnectedClient(Client):
         self._ctx = ctx
         self._connection = connection
 
-    async def send_request(
+    async def send_request[R: Struct](
         self,
         request: Request[R],
         *,

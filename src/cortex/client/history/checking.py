@@ -6,7 +6,7 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from pathlib import Path
-from typing import NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct, structs
 
@@ -27,8 +27,6 @@ from cortex.settings import Settings
 from cortex.settings.connections import Connection, read_connections
 from cortex.settings.server_folders import locate_server_folder
 
-R = TypeVar("R", bound=Struct)
-
 CHECK_SECONDS = 10
 LOCK = "lock"
 _LOCK_POLL_SECONDS = 0.02
@@ -42,13 +40,13 @@ class HistoryClient(Protocol):
     def settings(self) -> Settings:
         """The client's settings."""
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         """Run a request through the pipeline."""
 
-    async def send_request(self, request: Request[R]) -> R:
+    async def send_request[R: Struct](self, request: Request[R]) -> R:
         """Send a request to the server as it is."""
 
-    def for_connection(self, connection: Connection) -> AbstractAsyncContextManager["HistoryClient"]:
+    def for_connection(self, connection: Connection) -> AbstractAsyncContextManager[HistoryClient]:
         """Open a client with another connection's credentials."""
 
 

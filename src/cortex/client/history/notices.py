@@ -1,7 +1,7 @@
 """The words in which a clone reports on its server's history, and the mark on the facts of a server in doubt."""
 
 from collections.abc import Iterator
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct, structs
 
@@ -11,8 +11,6 @@ from cortex.client.history.record import ServerHistory, format_key, mark_shown
 from cortex.memory.gate import labels
 from cortex.settings import Settings
 from cortex.settings.server_folders import locate_server_folder
-
-T = TypeVar("T")
 
 # A server that answers other requests, but has not let the clone check it for this long, is reported.
 UNCHECKED_SECONDS = 86_400
@@ -71,7 +69,7 @@ def format_time(at: str) -> str:
     return f"{at[:10]} {at[11:16]} UTC"
 
 
-def mark_facts(value: T) -> T:
+def mark_facts[T](value: T) -> T:
     """Label every fact in a server's response, wherever it is."""
     if isinstance(value, list):
         return cast("T", [mark_facts(item) for item in value])

@@ -1,7 +1,6 @@
 """`ledger verify`, `vote-ledger verify` and `ledger accept` in a connected clone."""
 
 from collections.abc import Awaitable, Iterator
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -12,8 +11,6 @@ from cortex.client.history.record import Breach, ServerHistory, format_key
 from cortex.errors import Forbidden
 from cortex.ledger.findings import CloneReport, Finding, Verification
 from cortex.ops.verification.run import VotesReport
-
-Report = TypeVar("Report", Verification, VotesReport)
 
 _CODES: dict[Breach, str] = {"rolled_back": "ROLLBACK", "rewritten": "HISTORY_REWRITTEN", "key_changed": "OTHER_KEY"}
 _LIMITED_KEY = "only the outcome of its last verification, because your access does not cover all projects"
@@ -31,7 +28,7 @@ async def verify_ledger(client: HistoryClient, on_server: Awaitable[Verification
     return await add_own_check(client, report)
 
 
-async def add_own_check(client: HistoryClient, report: Report) -> Report:
+async def add_own_check[Report: (Verification, VotesReport)](client: HistoryClient, report: Report) -> Report:
     taken = "the checks of each entry, signature and text"
     return _add_check(client, report, await checking.check_history(client), taken)
 
@@ -44,7 +41,9 @@ async def accept_ledger(client: HistoryClient) -> Verification:
     return structs.replace(report, clone=structs.replace(report.clone, done=lines))
 
 
-def _add_check(client: HistoryClient, report: Report, history: ServerHistory, taken: str) -> Report:
+def _add_check[Report: (Verification, VotesReport)](
+    client: HistoryClient, report: Report, history: ServerHistory, taken: str
+) -> Report:
     url = str(client.settings.url)
     notice = notices.announce_history(client.settings, history) or ""
     findings = list(report.findings)

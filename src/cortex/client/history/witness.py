@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct
 
@@ -30,8 +30,6 @@ from cortex.ops.operation import Operation
 from cortex.ops.review.model import DecideReview, ReviewOutcome
 from cortex.settings.server_folders import locate_server_folder
 
-R = TypeVar("R", bound=Struct)
-
 # Without hooks, no session start checks the server. A client therefore does, after this time or this many new heads.
 DUE_SECONDS = 600
 DUE_HEADS = 50
@@ -54,7 +52,7 @@ class Witness:
             with suppress(OSError):  # The next check cannot write either, and reports that.
                 self._waiting_heads = record.note_heads(self._folder, header)
 
-    async def observe(self, request: Request[R], response: R) -> R:
+    async def observe[R: Struct](self, request: Request[R], response: R) -> R:
         """Handle a server's successful response, and return it with the marks that the server's history calls for."""
         if isinstance(request, ProveGrowth):
             return response
@@ -80,7 +78,7 @@ class Witness:
             return True
         return not history.attempted_at <= times.now() <= times.add_seconds(history.attempted_at, seconds=DUE_SECONDS)
 
-    async def _keep_copies(self, request: Request[R], response: R) -> None:
+    async def _keep_copies[R: Struct](self, request: Request[R], response: R) -> None:
         if isinstance(response, StoredFacts):
             for fact in response.facts:  # Syncing each file would make a large batch slow.
                 recent_writes.keep_write(self._folder, fact, _list_replaced(fact), is_durable=False)
@@ -93,7 +91,9 @@ class Witness:
             edited = await self._client.send_request(ShowFact(id=request.list_fact_ids()[0]))
             recent_writes.keep_write(self._folder, edited, (), is_durable=True)
 
-    async def run_call(self, operation: Operation, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
+    async def run_call[R: Struct](
+        self, operation: Operation, request: Request[R], proceed: Callable[[], Awaitable[R]]
+    ) -> R:
         """Run a call of the client's pipeline, with the notice that its caller must see."""
         if not self._client.settings.is_connection or is_following_suspended():
             return await proceed()
@@ -119,7 +119,7 @@ class Witness:
             else add_notes(response, notes)
         )
 
-    async def _erase(self, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
+    async def _erase[R: Struct](self, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
         """Reach the copies of facts that the server has lost. The erasure itself removes those that it still has."""
         copies = recent_writes.list_write_ids(self._folder)
         if copies and not request.list_fact_ids():
@@ -153,7 +153,7 @@ def _list_replaced(fact: WrittenFact) -> Iterator[str]:
         yield str(fact.slot_before)
 
 
-def _rewrite_briefing(request: Request[R], briefing: Briefing, notes: list[str]) -> R:
+def _rewrite_briefing[R: Struct](request: Request[R], briefing: Briefing, notes: list[str]) -> R:
     facts = list(map(briefings.restore_fact, briefing.facts))
     has_query = bool((getattr(request, "query", None) or "").strip())
     return cast("R", briefings.rebuild_briefing(briefing, facts, notes, has_query=has_query))

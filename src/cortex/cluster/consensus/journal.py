@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
-from typing import Literal, TypeVar, cast
+from typing import Literal, cast
 
 from msgspec import Struct
 
@@ -39,7 +39,6 @@ PRESENT_SECONDS = 10.0
 # A node that is more than this many batches behind counts as catching up.
 LAG_BATCHES_USUAL = 200
 
-R = TypeVar("R")
 ConsensusState = Literal["waiting", "ordering", "unreachable", "catching_up", "halted"]
 
 logger = logging.getLogger("cortex.cluster")
@@ -135,11 +134,11 @@ class ClusterJournal:
         applied = follower.position.applied
         return ConsensusStatus(state=state, problem=problem, applied=applied, lag=size - applied, members=members)
 
-    async def commit(self, command: Command[R]) -> R:
+    async def commit[R](self, command: Command[R]) -> R:
         """Commit a change of facts to the local database."""
         return await self._local.commit(command)
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         """Prepare a command from local state and order it through etcd. Return its result once this node applies it."""
         if self._stopped:
             return await self._local.commit_events(decide)
@@ -186,7 +185,7 @@ class ClusterJournal:
                 return confirmed
             await asyncio.sleep(POLL_SECONDS / 10)
 
-    def _prepare(self, decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, AnswerReader]:
+    def _prepare[R](self, decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, AnswerReader]:
         proposal = decide(tx)
         self._check_versions(proposal.command)
         return batches.encode_command(tx, proposal.command), proposal.answer

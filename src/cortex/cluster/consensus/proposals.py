@@ -36,7 +36,7 @@ class WaitingCaller:
     """A caller that waits for its command. If `prepare` is None, it waits for any batch sent after it arrived."""
 
     prepare: PrepareCommand | None
-    future: "asyncio.Future[object]"
+    future: asyncio.Future[object]
     is_sent: bool = False
 
     def finish(self, outcome: object) -> None:

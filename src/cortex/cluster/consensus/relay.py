@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
-from typing import Any, Literal, TypeVar, cast
+from typing import Any, Literal, cast
 
 import msgspec
 from msgspec import Struct
@@ -35,8 +35,6 @@ BUSY_SECONDS = 0.5
 GRACE_SECONDS = 1.0
 ROW_SECONDS_MAX = 60
 
-R = TypeVar("R")
-
 
 class _Request(Struct):
     action: Literal["order", "catch_up", "await_members"]
@@ -58,7 +56,7 @@ class RelayClient:
     def __init__(self, database: Database) -> None:
         self._database = database
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         def prepare(tx: Tx) -> tuple[Proposal[R], bytes]:
             proposal = decide(tx)
             return proposal, batches.encode_command(tx, proposal.command)
@@ -184,7 +182,7 @@ class RelayServer:
         return _Outcome(applied=cast("list[Applied]", applied))
 
 
-def _read_answer(proposal: Proposal[R], applied: list[Applied], tx: Tx) -> R:
+def _read_answer[R](proposal: Proposal[R], applied: list[Applied], tx: Tx) -> R:
     return proposal.answer(tx, applied)
 
 

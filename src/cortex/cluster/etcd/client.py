@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import httptools
@@ -26,7 +26,6 @@ IDLE_CONNECTIONS_MAX = 4
 SOCKET_PATH_BYTES_MAX = 100
 CLIENT_PORT = 2379
 
-T = TypeVar("T")
 _Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
@@ -64,7 +63,7 @@ class EtcdClient:
         """POST `body` as JSON, or GET if it is None. Raises EtcdError, but a write may still take effect."""
         return await self.call_as(dict[str, Any], path, body, seconds=seconds)
 
-    async def call_as(self, kind: type[T], path: str, body: object, *, seconds: float = CALL_SECONDS) -> T:
+    async def call_as[T](self, kind: type[T], path: str, body: object, *, seconds: float = CALL_SECONDS) -> T:
         """Like `call`, but decode the response as `kind`. The gateway sends bytes as base64 and int64 as strings."""
         endpoint = self._endpoints[0]
         try:

@@ -71,7 +71,7 @@ class EtcdProcess:
                     await asyncio.sleep(_POLL_SECONDS / 10)
 
     @contextmanager
-    def _start(self, flags: Sequence[str]) -> Iterator["subprocess.Popen[bytes]"]:
+    def _start(self, flags: Sequence[str]) -> Iterator[subprocess.Popen[bytes]]:
         version_flags = _FLAGS_BEFORE_3_6 if parse_version(self._program.version) < (3, 6) else _FLAGS_FROM_3_6
         (self._folder / _SOCKET).unlink(missing_ok=True)  # A socket left by kill -9 would stop etcd from binding.
         with self.log.open("ab") as log:

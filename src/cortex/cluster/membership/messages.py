@@ -1,7 +1,5 @@
 """The JSON messages on the member port. New fields need defaults, because versions differ during an upgrade."""
 
-from typing import TypeVar
-
 import msgspec
 from msgspec import Struct
 
@@ -12,8 +10,6 @@ from cortex.ops.client.responses import Problem
 from cortex.ops.node_state.cluster import MemberRole
 
 PATH_PREFIX = "/v1/cluster/"
-
-T = TypeVar("T")
 
 
 class Heartbeat(Struct, frozen=True, kw_only=True):
@@ -48,7 +44,7 @@ class JoinAnswer(Struct, frozen=True, kw_only=True):
     shared_keys: bytes
 
 
-def decode_message(body: bytes, kind: type[T]) -> T:
+def decode_message[T](body: bytes, kind: type[T]) -> T:
     """Decode a message. Raises Invalid if it is malformed."""
     try:
         return msgspec.json.decode(body, type=kind)

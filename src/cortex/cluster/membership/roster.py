@@ -65,20 +65,20 @@ class Roster(Struct, frozen=True, kw_only=True):
     def find_member(self, node: str) -> RosterEntry | None:
         return next((entry for entry in self.members if entry.node == node), None)
 
-    def add_member(self, entry: RosterEntry) -> "Roster":
+    def add_member(self, entry: RosterEntry) -> Roster:
         """Return a roster that includes the new member. If that completes the cluster, also record the founders."""
         roster = self._merge_entries([entry])
         if roster.forming and len(roster.members) >= roster.size:
             return structs.replace(roster, founders=tuple(member.id for member in roster.members))
         return roster
 
-    def remove_member(self, entry: RosterEntry) -> "Roster":
+    def remove_member(self, entry: RosterEntry) -> Roster:
         return self._merge_entries([structs.replace(entry, removed=True)])
 
-    def merge(self, other: "Roster") -> "Roster":
+    def merge(self, other: Roster) -> Roster:
         return structs.replace(self._merge_entries(other.entries), founders=self.founders or other.founders)
 
-    def _merge_entries(self, entries: Iterable[RosterEntry]) -> "Roster":
+    def _merge_entries(self, entries: Iterable[RosterEntry]) -> Roster:
         by_id = {entry.id: entry for entry in self.entries}
         by_id |= {entry.id: entry for entry in entries if entry.removed or entry.id not in by_id}
         merged = []

@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct, structs
 
@@ -44,7 +44,6 @@ _POSITION = (
 
 logger = logging.getLogger("cortex.sync")
 
-R = TypeVar("R", bound=Struct)
 Outcome = RoundResult | CortexError
 
 _FULL_ID = re.compile(r"[0-9a-f]{32}")
@@ -122,7 +121,7 @@ class SyncLoop:
         """Send a message to every peer and return each reply or error, without storing anything."""
         return await self._ask_all(lambda connection: send_message(connection, message))
 
-    async def _ask_all(self, ask: Callable[[PeerConnection], Awaitable[R]]) -> dict[str, R | CortexError]:
+    async def _ask_all[R: Struct](self, ask: Callable[[PeerConnection], Awaitable[R]]) -> dict[str, R | CortexError]:
         async def call(link: _Link) -> tuple[str, R | CortexError]:
             try:
                 return link.state.name, await ask(link.connection)

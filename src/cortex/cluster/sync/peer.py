@@ -2,7 +2,7 @@
 
 import ssl
 from dataclasses import dataclass, field
-from typing import TypeVar, cast
+from typing import cast
 
 import httpx2
 from msgspec import Struct
@@ -25,8 +25,6 @@ LARGE_BYTES = 32 << 10
 
 _DROPS = (httpx2.ReadError, httpx2.WriteError, httpx2.RemoteProtocolError)
 _KEPT_HINT = "changes are kept here and will be sent when it is reachable again"
-
-R = TypeVar("R", bound=Struct)
 
 
 @dataclass(frozen=True)
@@ -62,7 +60,7 @@ class PeerConnection:
         )
         return await self._send(request)
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         operation = BY_REQUEST[type(request)]
         call = http.to_http(operation, request)
         body = await self._send(

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -24,8 +24,6 @@ from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import Invalid, NotFound
 from cortex.git.git_layout import find_git_folders, real_path
 from cortex.git.program import Git
-
-T = TypeVar("T")
 
 TOUCHED_FILES_MAX = 100
 _PROBED_COMMITS_MAX = 3
@@ -117,7 +115,7 @@ def list_touched_units(ctx: JobContext, job: jobs.ListTouchedUnits) -> jobs.Touc
 HANDLERS = (cite_units, cite_mentions, check_anchors, select_anchors, select_edited_anchors, list_touched_units)
 
 
-def _read_tree(ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], T]) -> T:
+def _read_tree[T](ctx: JobContext, target: JobTarget, read: Callable[[UnitReader], T]) -> T:
     with use_workspace(ctx, target.record) as workspace:
         return workspace.retry(lambda: read(open_reader(workspace, target)))
 

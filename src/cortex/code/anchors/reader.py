@@ -126,7 +126,7 @@ class UnitReader:
         """List the files of the commit at which a record was created, or nothing if that commit is unknown here."""
         return self.workspace.trees.open_commit(record.commit).files if self.has_commit(record.commit) else {}
 
-    def _open_commit(self, commit: str) -> "UnitReader":
+    def _open_commit(self, commit: str) -> UnitReader:
         """Open a commit without `Workspace.view`, which would index it in the background and evict a cached view."""
         workspace = self.workspace
         tree = Tree(commit, "commit", "commit", self.tree.read_blob)

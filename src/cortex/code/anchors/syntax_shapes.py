@@ -9,14 +9,13 @@ import re
 import textwrap
 from collections.abc import Callable, Iterator
 from itertools import pairwise
-from typing import TypeAlias
 
 from tree_sitter import Node
 
 from cortex.code.syntax.parsing import parse_source
 
 # A token, or a node's type followed by its parts.
-Shape: TypeAlias = "str | list[Shape]"
+type Shape = "str | list[Shape]"
 
 _SCRIPTS = frozenset({"javascript", "typescript", "tsx"})
 _OPTIONAL_SEMICOLONS = _SCRIPTS | {"python", "go", "kotlin", "ruby", "shell", "css"}
@@ -68,7 +67,7 @@ class _ShapeReader:
         self._name_start = name_start
         self._start, self._end = span
 
-    def read(self, node: Node, parent: str = "") -> "Shape | None":
+    def read(self, node: Node, parent: str = "") -> Shape | None:
         """Return a node's shape, or None if the node is ignored."""
         kind = node.type
         if node.is_named and kind.endswith(("comment", "preproc_region", "preproc_endregion")):
@@ -167,7 +166,7 @@ class _ShapeReader:
             return parts[1:]
         return [">" if part == "/>" else part for part in parts] if language == "html" else parts
 
-    def _read_special(self, node: Node, parent: str) -> "Shape | None":
+    def _read_special(self, node: Node, parent: str) -> Shape | None:
         """Return the shape of a node that has a special rule, "" to drop the node, or None if no rule applies."""
         kind = node.type
         language = self._language
@@ -194,7 +193,7 @@ class _ShapeReader:
         is_alone = node.child_count == 1 and string.type == "string"
         return is_alone and all(child.type != "interpolation" for child in string.children)
 
-    def _read_html(self, node: Node, parent: str) -> "Shape | None":
+    def _read_html(self, node: Node, parent: str) -> Shape | None:
         kind = node.type
         if kind == "element" and _PREFORMATTED.match(self._source, node.start_byte):
             return [kind, self._read_text(node)]

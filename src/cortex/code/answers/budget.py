@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
 from functools import cache, partial
-from typing import TypeVar, cast
+from typing import cast
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
@@ -18,8 +18,6 @@ from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
 from cortex.code.answers.questions import SHORT_COMMAND_CHARS
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut
-
-A = TypeVar("A", bound=CodeAnswer)
 
 # No budget is large enough for a list with more items than this.
 _ITEMS_MAX = 2**15
@@ -53,7 +51,7 @@ def fit_listing(listing: UnitListing, max_tokens: int) -> UnitListing:
     return shorten_answer(listing, is_within_budget)
 
 
-def shorten_answer(answer: A, fits: Callable[[A], bool]) -> A:
+def shorten_answer[A: CodeAnswer](answer: A, fits: Callable[[A], bool]) -> A:
     """Shorten a result until it fits, keeping at least one item per list. Source is cut before symbols are dropped."""
     if fits(answer):
         return answer
@@ -190,7 +188,7 @@ def _find_largest(maximum: int, fits: Callable[[int], bool]) -> int:
     return bisect_left(range(1, min(bound, maximum) + 1), 1, key=lambda number: not fits(number))
 
 
-def _shorten_lists(answer: A, count: int) -> A:
+def _shorten_lists[A: CodeAnswer](answer: A, count: int) -> A:
     if isinstance(answer, CodeGraph):
         return replace(answer, **_shorten_graph(answer, count))
     long = {
@@ -213,7 +211,7 @@ def _shorten_graph(graph: CodeGraph, count: int) -> dict[str, object]:
     return {"nodes": nodes, "links": links, "text": text, "omitted": graph.omitted + len(graph.links) - len(links)}
 
 
-def _shorten_texts(answer: A, chars: int) -> A:
+def _shorten_texts[A: CodeAnswer](answer: A, chars: int) -> A:
     if not isinstance(answer, UnitListing):
         return answer
     return replace(answer, units=[_shorten_unit(unit, chars) for unit in answer.units])

@@ -4,7 +4,7 @@ import re
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.code.answers.inquiry import Inquiry, is_anonymous
 from cortex.code.answers.text_search import find_files, is_same_language
@@ -80,7 +80,7 @@ _LOOKUP_NAMES = {
     "go": "MethodByName NumMethod",
 }
 
-_Kind: TypeAlias = Literal["prefix", "suffix", "folder", "owner", "any"]
+type _Kind = Literal["prefix", "suffix", "folder", "owner", "any"]
 _QUOTES = ('"', "'", "`")
 _ARGUMENT = r"""\((?:[$\w.()>-]+,\s*|\[)?["'](\w+)["']"""
 _CONSTANT = r"""\w*(?::\s*\w+)?\s*=\s*["'](\w+)["']"""

@@ -2,12 +2,9 @@
 
 from collections import defaultdict, deque
 from collections.abc import Hashable, Mapping, Sequence
-from typing import TypeVar
-
-N = TypeVar("N", bound=Hashable)
 
 
-def find_components(graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
+def find_components[N: Hashable](graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
     """Find the strongly connected components that contain a cycle, using Kosaraju's algorithm."""
     reverse: dict[N, list[N]] = defaultdict(list)
     for source, targets in graph.items():
@@ -20,7 +17,7 @@ def find_components(graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
     return [set(nodes) for nodes in components if len(nodes) > 1 or (nodes and nodes[0] in graph.get(nodes[0], ()))]
 
 
-def find_shortest_loop(graph: Mapping[N, Sequence[N]], start: N) -> list[N]:
+def find_shortest_loop[N: Hashable](graph: Mapping[N, Sequence[N]], start: N) -> list[N]:
     """Return the nodes of a shortest cycle through `start`, which must be part of a cycle."""
     previous: dict[N, N] = {}
     waiting = deque([start])
@@ -36,7 +33,7 @@ def find_shortest_loop(graph: Mapping[N, Sequence[N]], start: N) -> list[N]:
     return loop[::-1]
 
 
-def _list_postorder(graph: Mapping[N, Sequence[N]], start: N, visited: set[N]) -> list[N]:
+def _list_postorder[N: Hashable](graph: Mapping[N, Sequence[N]], start: N, visited: set[N]) -> list[N]:
     if start in visited:
         return []
     visited.add(start)

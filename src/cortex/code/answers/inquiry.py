@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import lru_cache, partial
 from itertools import islice
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.code.answers.overloads import OVERLOADED_KINDS, format_overload, list_overloaded_names
 from cortex.code.answers.results import CallReport, CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
@@ -19,9 +19,6 @@ from cortex.code.syntax.decoding import decode_source, is_binary
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
 from cortex.code.workspaces.access import OpenedTree
 from cortex.errors import Invalid
-
-A = TypeVar("A", bound=CodeAnswer)
-T = TypeVar("T")
 
 UNPARSED_FILES_MAX = 20
 # At most this many files with syntax errors are read. The rest are checked only against their indexed names.
@@ -55,7 +52,7 @@ class Inquiry:
         self._units: dict[UnitId, Unit] = {}
         self._list_overloaded = lru_cache(_CACHED_UNITS_MAX)(partial(list_overloaded_names, opened.view))
 
-    def answer(self, kind: type[A], **fields: Any) -> A:
+    def answer[A: CodeAnswer](self, kind: type[A], **fields: Any) -> A:
         """Build a result from these fields and the notes, counts and caveats recorded during the query."""
         tree = self.view.info
         unparsed = [UnparsedFile(*file) for file in sorted(self.unparsed.items())]
@@ -75,7 +72,7 @@ class Inquiry:
             **fields,
         )
 
-    def cut(self, items: Sequence[T], limit: int) -> list[T]:
+    def cut[T](self, items: Sequence[T], limit: int) -> list[T]:
         self.omitted += max(0, len(items) - limit)
         return list(items[:limit])
 
@@ -85,7 +82,7 @@ class Inquiry:
         self.partial |= time.monotonic() >= self.deadline
         return self.partial
 
-    def iterate_until_deadline(self, items: Iterable[T]) -> Iterator[T]:
+    def iterate_until_deadline[T](self, items: Iterable[T]) -> Iterator[T]:
         for item in items:
             if self.is_overdue():
                 return

@@ -6,7 +6,7 @@ The lists of a report form one sequence, so that one offset continues all of the
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -16,7 +16,7 @@ ROLES: tuple[CodeRole, ...] = ("production", "example", "test")
 _LISTS = ("callers", "callees", "references", "text_matches", "affected")
 
 # An item, and the name of the list that holds it.
-PageItem: TypeAlias = tuple[str, RelatedUnit | TextMatch]
+type PageItem = tuple[str, RelatedUnit | TextMatch]
 
 
 def rank_item(role: CodeRole | None, listed_in: str, depth: int = 1, *, is_guess: bool = True) -> tuple[int, ...]:

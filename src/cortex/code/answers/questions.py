@@ -1,6 +1,6 @@
 """Job types for code queries. Clients import this module, so it must not import anything slow."""
 
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct
 
@@ -8,8 +8,6 @@ from cortex.base import limits
 from cortex.code.answers import results
 from cortex.code.jobs import TreeJob
 from cortex.errors import Invalid
-
-R = TypeVar("R", bound=Struct)
 
 ITEMS_DEFAULT = 100
 ITEMS_MAX = 100_000
@@ -41,7 +39,7 @@ TokenBudget = Annotated[
 ]
 
 
-class CodeQuestion(TreeJob[R], frozen=True, kw_only=True):
+class CodeQuestion[R: Struct](TreeJob[R], frozen=True, kw_only=True):
     """A query about the code of one tree."""
 
     # The default deadline, as a multiple of `code.deadline_ms`. It is larger for queries that read the whole tree.

@@ -1,21 +1,21 @@
 """Result types for code queries. Clients import this module, so it must not import anything slow."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.anchors import CodeFact
 from cortex.base.result import Result
 from cortex.code.trees.model import TreeInfo
 
 # The certainty of an edge to a symbol in the tree, from most to least certain.
-Sureness: TypeAlias = Literal["certain", "argument", "possible"]
-CallMode: TypeAlias = Literal["callers", "callees", "references", "impact", "tests"]
-CallList: TypeAlias = Literal["callers", "callees", "references"]
-CodeRole: TypeAlias = Literal["production", "example", "test"]
-ShowMode: TypeAlias = Literal["source", "definition", "outline"]
-GraphFormat: TypeAlias = Literal["text", "dot", "json", "mermaid"]
-RiskLevel: TypeAlias = Literal["low", "medium", "high"]
-UnusedCertainty: TypeAlias = Literal["private", "exported", "possibly_used"]
-ChangeKind: TypeAlias = Literal["added", "removed", "signature", "body"]
+Sureness = Literal["certain", "argument", "possible"]
+CallMode = Literal["callers", "callees", "references", "impact", "tests"]
+CallList = Literal["callers", "callees", "references"]
+CodeRole = Literal["production", "example", "test"]
+ShowMode = Literal["source", "definition", "outline"]
+GraphFormat = Literal["text", "dot", "json", "mermaid"]
+RiskLevel = Literal["low", "medium", "high"]
+UnusedCertainty = Literal["private", "exported", "possibly_used"]
+ChangeKind = Literal["added", "removed", "signature", "body"]
 
 # A `possible` edge of one of these kinds is based on more evidence than a matching name.
 _REASONED_RELATIONS = ("dispatch", "callback", "override", "decorated", "overload", "instantiate")

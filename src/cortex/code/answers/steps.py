@@ -34,7 +34,7 @@ class UnitStep(NamedTuple):
     lines: list[int]
     depth: int = 1
     via_overload: str = ""
-    weaker: tuple["UnitStep", ...] = ()
+    weaker: tuple[UnitStep, ...] = ()
 
     @property
     def ends(self) -> tuple[UnitId, str, str]:

@@ -1,10 +1,10 @@
 """Workspace commands and their runs. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.result import Result
 
-RunOutcome: TypeAlias = Literal["passed", "failed", "timeout", "too_much_output"]
+RunOutcome = Literal["passed", "failed", "timeout", "too_much_output"]
 
 
 class WorkspaceCommand(Result, frozen=True):

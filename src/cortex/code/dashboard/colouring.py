@@ -3,12 +3,11 @@
 import re
 from collections.abc import Iterator
 from itertools import takewhile
-from typing import TypeAlias
 
 from cortex.code.syntax.detection import detect_language
 
 # The pieces of one line, each with its CSS class or "".
-ColouredLine: TypeAlias = list[tuple[str, str]]
+type ColouredLine = list[tuple[str, str]]
 
 # Longer text is not highlighted, because the markup would make the page many megabytes.
 _COLOURED_CHARS_MAX = 200_000

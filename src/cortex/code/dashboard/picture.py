@@ -27,7 +27,7 @@ class PictureNode:
     detail: str
     link: str
     style: str = ""
-    further: Sequence["PictureNode"] = ()
+    further: Sequence[PictureNode] = ()
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,6 @@
 """A page request that is bound to one workspace and tree. Its jobs, links and templates all use that tree."""
 
 from dataclasses import dataclass
-from typing import TypeVar
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -13,8 +12,6 @@ from cortex.errors import Invalid
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
 
-R = TypeVar("R", bound=Struct)
-
 
 @dataclass(frozen=True)
 class WorkspaceVisit:
@@ -24,7 +21,7 @@ class WorkspaceVisit:
     workspace: str
     tree: str | None
 
-    async def run_job(self, job: WorkspaceJob[R]) -> R:
+    async def run_job[R: Struct](self, job: WorkspaceJob[R]) -> R:
         tree = {"tree": self.tree} if isinstance(job, TreeJob) else {}
         return await self.request.call(replace(job, workspace=self.workspace, **tree))
 

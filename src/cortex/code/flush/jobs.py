@@ -2,11 +2,11 @@
 
 from typing import Annotated, ClassVar, Literal
 
-from msgspec import Meta
+from msgspec import Meta, Struct
 
 from cortex.code.commands.model import CommandRun, CommandRuns, WorkspaceCommands
 from cortex.code.flush.model import FlushReport, ResolvedFlush
-from cortex.code.jobs import R, TreeField, TreeJob, WorkspaceJob
+from cortex.code.jobs import TreeField, TreeJob, WorkspaceJob
 from cortex.code.locks.jobs import LockToken
 
 TIMEOUT_SECONDS_MAX = 2 * 3600
@@ -25,7 +25,7 @@ _CommandName = Annotated[
 ]
 
 
-class FlushJob(TreeJob[R], frozen=True, kw_only=True):
+class FlushJob[R: Struct](TreeJob[R], frozen=True, kw_only=True):
     """A job about a tree and the target that it is flushed to."""
 
     tree: Annotated[TreeField, Meta(description="The virtual tree or session.")] | None = None

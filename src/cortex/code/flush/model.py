@@ -1,12 +1,12 @@
 """The results of flushes. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.result import Result
 from cortex.code.commands.model import CommandRun
 from cortex.code.merge.results import AutoResolution
 
-FileAction: TypeAlias = Literal["added", "changed", "deleted"]
+FileAction = Literal["added", "changed", "deleted"]
 
 
 class FlushedFile(Result, frozen=True):

@@ -9,7 +9,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import accumulate, chain
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 from zlib import crc32
 
 from msgspec import Struct, msgpack
@@ -30,7 +30,6 @@ _BATCH_RECORDS = 512
 # The start of a MessagePack array, which is followed by its length in four bytes.
 _ARRAY_MARK = b"\xdd"
 
-_Record = TypeVar("_Record")
 _encode = msgpack.Encoder().encode
 
 
@@ -50,8 +49,8 @@ class _StoredForm(Struct, array_like=True):
 
 
 _FORM = msgpack.Decoder(_StoredForm)
-_EXPRESSION: "msgpack.Decoder[Expression]" = msgpack.Decoder(AnyExpression)
-_EXPRESSIONS: "msgpack.Decoder[list[Expression]]" = msgpack.Decoder(list[AnyExpression])
+_EXPRESSION: msgpack.Decoder[Expression] = msgpack.Decoder(AnyExpression)
+_EXPRESSIONS: msgpack.Decoder[list[Expression]] = msgpack.Decoder(list[AnyExpression])
 _SCOPE = msgpack.Decoder(FormScope)
 _BLOCK = msgpack.Decoder(FormBlock)
 _UNIT = msgpack.Decoder(FormUnit)
@@ -92,7 +91,7 @@ def _pack_numbers(code: Literal["I", "Q"], numbers: Iterable[int]) -> bytes:
     return b"".join([data[place :: packed.itemsize] for place in range(packed.itemsize)])
 
 
-def _unpack_numbers(code: Literal["I", "Q"], planes: bytes) -> "array[int]":
+def _unpack_numbers(code: Literal["I", "Q"], planes: bytes) -> array[int]:
     data = bytearray(len(planes))
     width = array(code).itemsize
     count = len(planes) // width
@@ -101,14 +100,14 @@ def _unpack_numbers(code: Literal["I", "Q"], planes: bytes) -> "array[int]":
     return array(code, data)
 
 
-class _TableReader(Generic[_Record]):
-    def __init__(self, table: _Table, decoder: "msgpack.Decoder[_Record]") -> None:
+class _TableReader[Record]:
+    def __init__(self, table: _Table, decoder: msgpack.Decoder[Record]) -> None:
         self._offsets = _unpack_numbers("I", table.offsets)
         self._records = table.records
         self._decode = decoder.decode
         self.count = len(self._offsets) - 1
 
-    def read(self, index: int) -> _Record:
+    def read(self, index: int) -> Record:
         return self._decode(self._records[self._offsets[index] : self._offsets[index + 1]])
 
     def join_records(self, start: int, end: int) -> bytes:
@@ -155,7 +154,7 @@ class Form:
         self._packed_links = stored.links
 
     @cached_property
-    def _links(self) -> "array[int]":
+    def _links(self) -> array[int]:
         links = _unpack_numbers("Q", self._packed_links)
         self._packed_links = b""
         return links

@@ -44,7 +44,7 @@ def answer_event(event: Event, flags: dict[str, str], deadline: float) -> list[s
     return [text for text in texts if text]
 
 
-def _record(event: Event, flags: dict[str, str], kind: "EventKind", text: str, facts: "list[Fact]") -> None:
+def _record(event: Event, flags: dict[str, str], kind: EventKind, text: str, facts: list[Fact]) -> None:
     if text:
         from cortex.integrations.hooks import recall  # already imported by any hook that has a reply
 
@@ -52,8 +52,8 @@ def _record(event: Event, flags: dict[str, str], kind: "EventKind", text: str, f
 
 
 def _recall_for_edit(
-    event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: "HookQuestions"
-) -> "tuple[str, list[Fact]]":
+    event: Event, edit: edits.ToolEdit, flags: dict[str, str], questions: HookQuestions
+) -> tuple[str, list[Fact]]:
     """Return the first few facts about the changed code. Skip those that the model has seen in their current state."""
     from cortex.code.hooks import anchored_facts  # only an edit needs the memory here
     from cortex.integrations.hooks import recall  # only an edit needs the memory here
@@ -122,7 +122,7 @@ def _open_session_state(event: Event) -> AbstractContextManager[sessions.Session
     return sessions.open_session_state(settings.home(), sessions.name_code_session(event.session, event.subagent))
 
 
-def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> "HookQuestions | None":
+def _open_questions(event: Event, folder: Path, flags: dict[str, str], deadline: float) -> HookQuestions | None:
     """Return a query client, or None if code memory does not apply. Outside git, only existing workspaces count."""
     config = settings.load(flags=flags, cwd=folder)
     root = project_detection.find_repository_root(

@@ -5,7 +5,6 @@ import queue
 import threading
 import time
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -19,8 +18,6 @@ from cortex.integrations import clients
 from cortex.integrations.hooks import background, error_log
 from cortex.parts import LIST_TOUCHED
 from cortex.settings import Settings, get_default_project
-
-R = TypeVar("R", bound=Struct)
 
 # If more files than this remain to be indexed, a hook gives up at once instead of waiting for its deadline.
 AWAITED_FILES_MAX = 150
@@ -92,7 +89,7 @@ class HookQuestions:
         answer = self._try_asking(ListTouchedUnits(paths=list(map(str, paths)), since=since))
         return answer.addresses if answer else []
 
-    def _try_asking(self, job: Job[R]) -> R | None:
+    def _try_asking[R: Struct](self, job: Job[R]) -> R | None:
         """Run an optional query and return None on failure, so that facts are still shown and saved."""
         try:
             return self._ask(job, detached=False)
@@ -102,7 +99,7 @@ class HookQuestions:
             error_log.write_line(self._settings.home, f"a code memory query failed: {error.message}")
             return None
 
-    def _ask(self, job: Job[R], *, detached: bool) -> R | None:
+    def _ask[R: Struct](self, job: Job[R], *, detached: bool) -> R | None:
         """Return a job's result, or None in a folder that is not a workspace. Raises TimeoutError."""
         outcomes: queue.SimpleQueue[R | BaseException] = queue.SimpleQueue()
 

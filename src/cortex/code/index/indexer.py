@@ -105,7 +105,7 @@ class BlobIndexer:
 
     def _derive_all(
         self, missing: Mapping[BlobKey, str], read: Callable[[str], bytes], deadline: float | None
-    ) -> Generator[tuple[BlobKey, DerivedBlob], None, None]:
+    ) -> Generator[tuple[BlobKey, DerivedBlob]]:
         queue: deque[_QueuedFile] = deque()
         is_parallel = sum(key.path_language != PLAIN_TEXT for key in missing) >= _PARALLEL_FILES_MIN
         small_files = ThreadPoolExecutor(PARSERS_MAX if is_parallel else 1, "cortex-parse")

@@ -25,12 +25,12 @@ def encode_names(role: str, names: Iterable[str]) -> str:
     return " ".join(role + name[:_NAME_CHARACTERS_MAX].encode(errors="replace").hex() for name in names)
 
 
-def merge_segments(tx: "Tx") -> None:
+def merge_segments(tx: Tx) -> None:
     """Merge the FTS5 segments left by many commits, because every lookup reads all segments."""
     tx.execute("INSERT INTO name (name) VALUES ('optimize')")
 
 
-def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
+def find_blobs(db: Tx, role: str, name: str) -> list[int]:
     # Fetch all blob ids in one row. A common name has thousands, and reading one row each is slower than the search.
     listed = db.execute(
         "SELECT json_group_array(rowid) FROM name WHERE name MATCH ?", (encode_names(role, [name]),)
@@ -38,12 +38,12 @@ def find_blobs(db: "Tx", role: str, name: str) -> list[int]:
     return _BLOB_IDS.decode(listed)
 
 
-def list_defined(db: "Tx", blobs: Container[int]) -> Iterator[str]:
+def list_defined(db: Tx, blobs: Container[int]) -> Iterator[str]:
     rows = db.execute("SELECT term, doc FROM name_instance WHERE term > ? AND term < ?", (DEFINED, MENTIONED))
     return (_decode(token) for token, _ in groupby(token for token, blob in rows if blob in blobs))
 
 
-def rank_mentioned(db: "Tx", blobs: Container[int], limit: int) -> list[tuple[str, int]]:
+def rank_mentioned(db: Tx, blobs: Container[int], limit: int) -> list[tuple[str, int]]:
     """Rank the names defined in these blobs by how many of the blobs mention them. Return names with their counts.
 
     A name's count over all trees is an upper bound for its count in one, so only the top names are counted exactly.

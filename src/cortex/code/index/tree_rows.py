@@ -64,12 +64,12 @@ def save_changes(tx: Tx, root: Path, changes: Sequence[PathChange], revision: st
         )
 
 
-def read_fingerprints(db: Tx, tree: int) -> "array[int]":
+def read_fingerprints(db: Tx, tree: int) -> array[int]:
     packed = db.execute("SELECT fingerprints FROM tree_fingerprints WHERE tree = ?", (tree,)).get
     return array("q", packed if isinstance(packed, bytes) and len(packed) % 8 == 0 else b"")
 
 
-def save_fingerprints(db: Tx, root: Path, fingerprints: "array[int]") -> None:
+def save_fingerprints(db: Tx, root: Path, fingerprints: array[int]) -> None:
     db.execute(
         "INSERT OR REPLACE INTO tree_fingerprints SELECT id, ? FROM tree WHERE root = ?",
         (fingerprints.tobytes(), str(root)),

@@ -99,7 +99,7 @@ class IndexedTree:
             notes=notes,
         )
 
-    def catch_up(self, progress: Progress, deadline: float | None, sibling: "IndexedTree | None" = None) -> None:
+    def catch_up(self, progress: Progress, deadline: float | None, sibling: IndexedTree | None = None) -> None:
         """Index the changed paths. Those that could not be indexed remain in `tree.unindexed`.
 
         Files that are identical in `sibling`, another view of this index, are linked without a database lookup.
@@ -257,7 +257,7 @@ class IndexedTree:
             self._absent_blobs.update([self.files[path].blob] if path in self.files else ())
             raise
 
-    def _copy_links(self, sibling: "IndexedTree") -> None:
+    def _copy_links(self, sibling: IndexedTree) -> None:
         """Reuse the blob rows of `sibling` for identical changed paths. Skip scripts and files with errors."""
         left_out = sibling.tree.unindexed.union(sibling.syntax_errors, sibling.script_languages)
         left_out.update(change.path for change in compare_files(sibling.files, self.files))

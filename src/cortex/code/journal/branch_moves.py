@@ -179,7 +179,7 @@ class _Mover:
         self._is_prepared = True
 
     @contextmanager
-    def lock_reference(self) -> Iterator["subprocess.Popen[bytes]"]:
+    def lock_reference(self) -> Iterator[subprocess.Popen[bytes]]:
         """Yield a git process that has locked the reference. It unlocks it if its input ends before `commit`."""
         move = self._move
         name = move.reference if move.index is None else "HEAD"  # this also keeps the worktree on its branch
@@ -273,7 +273,7 @@ class _Mover:
         if process.returncode:
             raise Unavailable(describe_failure(Path(self._move.root), output), "run `git status` there")
 
-    def _start(self, *arguments: str, **variables: str) -> "subprocess.Popen[bytes]":
+    def _start(self, *arguments: str, **variables: str) -> subprocess.Popen[bytes]:
         return start_git(
             Path(self._move.root),
             *make_config_arguments(_OPTIONS),

@@ -1,6 +1,6 @@
 """Requests and results for locks. Clients import this module, so it imports nothing heavy."""
 
-from typing import Annotated, ClassVar, Literal, TypeAlias
+from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta
 
@@ -12,7 +12,7 @@ TTL_SECONDS_DEFAULT = 600
 TTL_SECONDS_MAX = 24 * 3600
 WAIT_SECONDS_MAX = 600
 
-LockMode: TypeAlias = Literal["exclusive", "shared"]
+LockMode = Literal["exclusive", "shared"]
 
 _Target = Annotated[
     str, Meta(min_length=1, max_length=4096, description="A file, a folder, or a symbol as `name` or `path:name`.")

@@ -24,7 +24,7 @@ class ClockReading(NamedTuple):
     uptime: float
     wall_time: float
 
-    def seconds_since(self, earlier: "ClockReading") -> float:
+    def seconds_since(self, earlier: ClockReading) -> float:
         """Return the elapsed time, measured by uptime. After a reboot, use the wall clock, but at least the uptime."""
         if self.boot == earlier.boot and self.uptime >= earlier.uptime:
             return self.uptime - earlier.uptime
@@ -57,12 +57,12 @@ class LockTarget(NamedTuple):
     def __str__(self) -> str:
         return f"{self.path}:{self.unit}" if self.unit else self.path or "."
 
-    def contains(self, other: "LockTarget") -> bool:
+    def contains(self, other: LockTarget) -> bool:
         if self.unit:
             return self.path == other.path and f"{other.unit}.".startswith(f"{self.unit}.")
         return not self.path or f"{other.path}/".startswith(f"{self.path}/")
 
-    def overlaps(self, other: "LockTarget") -> bool:
+    def overlaps(self, other: LockTarget) -> bool:
         return self.contains(other) or other.contains(self)
 
 

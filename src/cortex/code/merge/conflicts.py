@@ -69,7 +69,7 @@ def describe_conflicts(variants: MergeVariants, texts: Three[bytes], roots: Thre
     if variants.texts.ours == variants.texts.theirs:
         return (variants.texts.ours.decode(),)
     lines = variants.texts.map(_read_lines)
-    locators = Three(*map(_Locator, lines, texts, roots or (None, None, None)))
+    locators = Three(*map(_Locator, lines, texts, roots or (None, None, None), strict=True))
     parts: list[str | MergeConflict] = []
     number = 0
     for chunk in diff_lines(lines):
@@ -79,9 +79,9 @@ def describe_conflicts(variants: MergeVariants, texts: Three[bytes], roots: Thre
             parts.append(contents.ours.decode())
             continue
         number += 1
-        spans = Three(*map(_Locator.locate, locators, chunk.spans))
+        spans = Three(*map(_Locator.locate, locators, chunk.spans, strict=True))
         refusal = _find_refusal(variants, contents, locators, spans)
-        unit = next(filter(None, map(_Locator.name_unit, locators, spans)), "")
+        unit = next(filter(None, map(_Locator.name_unit, locators, spans, strict=True)), "")
         parts.append(make_conflict(number, refusal, contents.map(bytes.decode), spans, unit))
     return tuple(parts)
 

@@ -4,13 +4,11 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from difflib import Match, SequenceMatcher
-from typing import Any, Literal, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.versions import Three, VersionName
 
-T = TypeVar("T")
-H = TypeVar("H", bound=Hashable)
 Pairs = list[tuple[int, int]]
 ChunkKind = Literal["unchanged", "ours", "theirs", "both", "conflict"]
 
@@ -24,7 +22,7 @@ class DiffChunk(NamedTuple):
     kind: ChunkKind
     spans: Three[slice]
 
-    def cut(self, sequences: Three[list[T]]) -> Three[list[T]]:
+    def cut[T](self, sequences: Three[list[T]]) -> Three[list[T]]:
         return Three(*(items[span] for items, span in zip(sequences, self.spans, strict=True)))
 
 
@@ -40,7 +38,7 @@ def split_lines(text: bytes) -> list[bytes]:
     return text.split(b"\n")
 
 
-def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
+def match_items[H: Hashable](old: Sequence[H], new: Sequence[H]) -> Pairs:
     """Return the index pairs of the unchanged items, ascending in both sequences."""
     pairs: Pairs = []
     pending = [(0, len(old), 0, len(new))]
@@ -71,11 +69,11 @@ def match_items(old: Sequence[H], new: Sequence[H]) -> Pairs:
     return sorted(pairs)
 
 
-def find_edits(old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
+def find_edits[H: Hashable](old: Sequence[H], new: Sequence[H]) -> Iterator[tuple[slice, slice]]:
     return _find_gaps(match_items(old, new), len(old), len(new))
 
 
-def diff_three(sequences: Three[list[H]]) -> Iterator[DiffChunk]:
+def diff_three[H: Hashable](sequences: Three[list[H]]) -> Iterator[DiffChunk]:
     """Split the sequences at the items that both sides kept. Adjacent changes form one chunk."""
     base, ours, theirs = sequences
     return _split_chunks(sequences, match_items(base, ours), match_items(base, theirs))
@@ -94,7 +92,7 @@ def diff_lines(lines: Three[list[bytes]]) -> Iterator[DiffChunk]:
     return _split_chunks(lines, [pair for pair in in_ours if pair[0] not in doubtful], in_theirs)
 
 
-def merge_sequences(sequences: Three[list[H]]) -> list[H] | None:
+def merge_sequences[H: Hashable](sequences: Three[list[H]]) -> list[H] | None:
     """Return the sequence with both sides' changes, or None if the changes overlap or are adjacent."""
     chunks = list(diff_three(sequences))
     return None if any(chunk.kind == "conflict" for chunk in chunks) else _apply_chunks(chunks, sequences, "ours")
@@ -141,7 +139,9 @@ def _find_gaps(pairs: Pairs, old_length: int, new_length: int) -> Iterator[tuple
         new_start = j + 1
 
 
-def _split_chunks(sequences: Three[list[H]], ours_pairs: Pairs, theirs_pairs: Pairs) -> Iterator[DiffChunk]:
+def _split_chunks[H: Hashable](
+    sequences: Three[list[H]], ours_pairs: Pairs, theirs_pairs: Pairs
+) -> Iterator[DiffChunk]:
     base, ours, theirs = sequences
     in_theirs = dict(theirs_pairs)
     stable = [(i, j, in_theirs[i]) for i, j in ours_pairs if i in in_theirs]
@@ -149,9 +149,9 @@ def _split_chunks(sequences: Three[list[H]], ours_pairs: Pairs, theirs_pairs: Pa
     run_start = run_end = (0, 0, 0)
     for place in [*stable, end]:
         if (place != run_end or place == end) and run_start != run_end:
-            yield DiffChunk("unchanged", Three(*map(slice, run_start, run_end)))
+            yield DiffChunk("unchanged", Three(*map(slice, run_start, run_end, strict=False)))
         if place != run_end:
-            spans = Three(*map(slice, run_end, place))
+            spans = Three(*map(slice, run_end, place, strict=False))
             yield DiffChunk(_classify_change(base[spans.base], ours[spans.ours], theirs[spans.theirs]), spans)
             run_start = place
         run_end = (place[0] + 1, place[1] + 1, place[2] + 1)
@@ -215,12 +215,12 @@ def _count_edits(old: list[bytes], new: list[bytes]) -> int:
     return len(old) + len(new) - 2 * len(match_items(old, new))
 
 
-def _apply_chunks(chunks: list[DiffChunk], sequences: Three[list[T]], winner: VersionName) -> list[T]:
+def _apply_chunks[T](chunks: list[DiffChunk], sequences: Three[list[T]], winner: VersionName) -> list[T]:
     sources: dict[ChunkKind, VersionName] = {"theirs": "theirs", "conflict": winner}
     return [item for chunk in chunks for item in chunk.cut(sequences).get(sources.get(chunk.kind, "ours"))]
 
 
-def _classify_change(base: list[H], ours: list[H], theirs: list[H]) -> ChunkKind:
+def _classify_change[H: Hashable](base: list[H], ours: list[H], theirs: list[H]) -> ChunkKind:
     if base == ours:
         return "theirs"
     if base == theirs:
@@ -228,7 +228,7 @@ def _classify_change(base: list[H], ours: list[H], theirs: list[H]) -> ChunkKind
     return "both" if ours == theirs else "conflict"
 
 
-def _match_unique(old: Sequence[H], new: Sequence[H]) -> Pairs:
+def _match_unique[H: Hashable](old: Sequence[H], new: Sequence[H]) -> Pairs:
     """Match the items that occur once in each sequence, and return the longest increasing subsequence."""
     in_new = _locate_unique(new)
     in_old = {in_new[item]: i for item, i in _locate_unique(old).items() if item in in_new}
@@ -246,7 +246,7 @@ def _match_unique(old: Sequence[H], new: Sequence[H]) -> Pairs:
     return series[::-1]
 
 
-def _locate_unique(items: Sequence[H]) -> dict[H, int]:
+def _locate_unique[H: Hashable](items: Sequence[H]) -> dict[H, int]:
     places: dict[H, int | None] = {}
     for place, item in enumerate(items):
         places[item] = None if item in places else place
@@ -259,7 +259,7 @@ class _TimedMatcher(SequenceMatcher[Hashable]):
         return super().find_longest_match(*bounds, **named_bounds)
 
 
-def _match_longest_runs(old: Sequence[H], new: Sequence[H]) -> Pairs:
+def _match_longest_runs[H: Hashable](old: Sequence[H], new: Sequence[H]) -> Pairs:
     if len(old) * len(new) >= _COMPARISONS_MAX:
         return []
     runs = _TimedMatcher(None, old, new, autojunk=False).get_matching_blocks()

@@ -131,7 +131,7 @@ def _split_common_lines(ours: str, theirs: str) -> tuple[str, ...]:
 
 
 def _count_equal_lines(first: list[str], second: list[str]) -> int:
-    return sum(takewhile(bool, map(str.__eq__, first, second)))
+    return sum(takewhile(bool, map(str.__eq__, first, second, strict=False)))
 
 
 def _find_conflict(merge: FileMerge, number: int) -> MergeConflict:

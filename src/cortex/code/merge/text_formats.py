@@ -1,12 +1,8 @@
 """Separation of a file's text from its encoding and line endings, so that each can be merged separately."""
 
-from typing import TypeVar
-
 from cortex.code.merge.results import TextFormat
 from cortex.code.merge.versions import Three, Unmergeable
 from cortex.code.syntax.decoding import detect_encoding, is_binary
-
-T = TypeVar("T")
 
 
 def decode_versions(contents: Three[bytes]) -> tuple[Three[bytes], TextFormat]:
@@ -37,7 +33,7 @@ def is_misencoded(content: bytes, text_format: TextFormat) -> bool:
     return content.decode(text_format.encoding, "replace").encode(text_format.encoding, "replace") != content
 
 
-def _merge_property(values: Three[T | None], default: T) -> T:
+def _merge_property[T](values: Three[T | None], default: T) -> T:
     """Merge one format property. None means unknown, such as the line ending of a file with no line break."""
     changed = {value for value in (values.ours, values.theirs) if value is not None and value != values.base}
     if len(changed) == 1:

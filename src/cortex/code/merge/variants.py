@@ -47,7 +47,9 @@ def build_variants(roots: Three[MergeNode], merger: TreeMerger, refusals: list[U
             if refusal.subject and all(refusal.subject != known.subject for known in gate_refusals):
                 gate_refusals.append(refusal)
                 continue
-            variants = MergeVariants(Three(*map(merge_lines_preferring, inputs, VERSION_NAMES)), None, gate_refusals)
+            variants = MergeVariants(
+                Three(*map(merge_lines_preferring, inputs, VERSION_NAMES, strict=True)), None, gate_refusals
+            )
         if variants.texts.ours != variants.texts.theirs:
             return variants
         break

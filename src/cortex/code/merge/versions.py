@@ -1,33 +1,30 @@
 """A container for the three versions in a merge, and the exception that refuses a merge."""
 
 from collections.abc import Callable
-from typing import Generic, Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from cortex.code.merge.results import ConflictKind
-
-T_co = TypeVar("T_co", covariant=True)
-T = TypeVar("T")
 
 VersionName = Literal["base", "ours", "theirs"]
 
 
-class Three(NamedTuple, Generic[T_co]):
+class Three[T](NamedTuple):
     """One value each for the base and the two sides."""
 
-    base: T_co
-    ours: T_co
-    theirs: T_co
+    base: T
+    ours: T
+    theirs: T
 
-    def map(self, function: Callable[[T_co], T]) -> "Three[T]":
+    def map[U](self, function: Callable[[T], U]) -> Three[U]:
         return Three(function(self.base), function(self.ours), function(self.theirs))
 
-    def get(self, name: VersionName) -> T_co:
+    def get(self, name: VersionName) -> T:
         return self[self._fields.index(name)]
 
     def are_equal(self) -> bool:
         return self.base == self.ours == self.theirs
 
-    def merge_trivially(self) -> T_co | None:
+    def merge_trivially(self) -> T | None:
         """Return the changed value, or None if the sides changed it differently."""
         if self.theirs in (self.base, self.ours):
             return self.ours

@@ -3,7 +3,6 @@
 import asyncio
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -18,8 +17,6 @@ from cortex.errors import CortexError, TimedOut
 from cortex.git.git_layout import real_path
 from cortex.ops.anchor_states import ANCHOR_JOBS, AnchorJobs, mark_unchecked
 from cortex.ops.context import Context
-
-R = TypeVar("R", bound=Struct)
 
 # Extra time that a job gets on top of `code.deadline_ms`, because the worker may have to start first.
 STARTING_SECONDS = 3
@@ -77,7 +74,7 @@ class WorkerAnchorJobs(AnchorJobs):
             return any(fold_case(record.project) == fold_case(caller.project) for record in records)
         return any(map(locate_folder(real_path(Path(caller.folder)), records).belongs_to, records))
 
-    async def _run_with_deadline(self, job: Job[R]) -> R:
+    async def _run_with_deadline[R: Struct](self, job: Job[R]) -> R:
         """Run a job, and raise TimedOut if it is slow or queued behind another job.
 
         Anchor jobs report no progress, so any progress report comes from a long job that blocks this one.

@@ -3,7 +3,7 @@
 import logging
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -21,7 +21,6 @@ from cortex.ops.context import Context
 if TYPE_CHECKING:
     from cortex.retrieval.embed.embedder import Vectors
 
-T = TypeVar("T")
 
 STOP_SECONDS = 10
 # For each result of `embed_later`, the end of a sentence about the symbols without vectors.
@@ -47,7 +46,7 @@ async def find_space(embedder: EmbedderHandle) -> VectorSpace:
     return VectorSpace(embedder.name or "", dimension)
 
 
-async def embed_now(
+async def embed_now[T](
     ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
 ) -> T:
     return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_documents)))
@@ -86,7 +85,7 @@ def _start_thread(
         check_allowed()
         return client.run(job, caller, is_cancelled=stopping.is_set)
 
-    def embed(texts: Sequence[str]) -> Iterator[tuple[str, "Vectors | CortexError"]]:
+    def embed(texts: Sequence[str]) -> Iterator[tuple[str, Vectors | CortexError]]:
         for outcome in embedder.embed_documents(texts):
             check_allowed()
             yield outcome

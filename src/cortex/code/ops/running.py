@@ -5,7 +5,7 @@ import contextvars
 import re
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import Struct, structs
 
@@ -18,9 +18,6 @@ from cortex.errors import Unavailable
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Access, Cli, Operation, Serving, operation
 from cortex.ops.permissions import Scope
-
-R = TypeVar("R", bound=Struct)
-T = TypeVar("T")
 
 WAITING_JOBS_MAX = 32
 
@@ -62,7 +59,7 @@ def declare(
     return operation(name, **defaults | options)(run)
 
 
-async def run_job(ctx: Context, job: Job[R]) -> R:
+async def run_job[R: Struct](ctx: Context, job: Job[R]) -> R:
     """Run a job for the context's caller. Cancelling the task cancels the job."""
     if job.free_text and not getattr(job, "allow_secret", False):
         _refuse_secrets(job)
@@ -70,7 +67,7 @@ async def run_job(ctx: Context, job: Job[R]) -> R:
     return result
 
 
-async def run_jobs(ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T]) -> T:
+async def run_jobs[T](ctx: Context, work: Callable[[Callable[[Job[Any]], Any]], T]) -> T:
     """Call `work` in a thread. Pass it a function that runs jobs the way `run_job` does."""
     if ctx.settings.code_enabled == "off":
         raise Unavailable("code memory is turned off", "set code.enabled (CORTEX_CODE_ENABLED) to on")

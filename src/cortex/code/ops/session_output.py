@@ -1,7 +1,6 @@
 """Text output for work sessions, their changes and their merges."""
 
 from collections.abc import Callable, Iterator, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -12,8 +11,6 @@ from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import CodeSession
 from cortex.code.sessions import results
 from cortex.code.trees.model import name_some, quote_path
-
-Report = TypeVar("Report", results.SessionChanges, results.SessionMerge)
 
 _PURPOSE_CHARS_MAX = 80
 _MOVES_MAX = 5
@@ -129,7 +126,9 @@ def format_step(step: results.SessionStep) -> Iterator[str]:
     yield from format_merge(step.merge) if step.merge else ()
 
 
-def shorten_report(report: Report, fits: Callable[[Report], bool]) -> Report:
+def shorten_report[Report: (results.SessionChanges, results.SessionMerge)](
+    report: Report, fits: Callable[[Report], bool]
+) -> Report:
     """Truncate lists and texts until the report fits. Omitted items are counted, and truncated texts are marked."""
     shorter = report
     for items, chars in _SIZES:

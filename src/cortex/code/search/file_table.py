@@ -21,7 +21,7 @@ _DATA_LANGUAGES = ("json", "yaml", "toml")
 class FileTable:
     """One row for each blob, in path order. Identical files share a row. Unchanged rows are copied from `previous`."""
 
-    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: "FileTable | None") -> None:
+    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: FileTable | None) -> None:
         self._identical = {paths[0]: paths for paths in _group_identical(view, texts)}
         self._originals = {path: paths[0] for paths in self._identical.values() for path in paths[1:]}
         self._paths = sorted(path for path in chain(view.sources, texts) if path not in self._originals)

@@ -41,7 +41,7 @@ def exchange_vectors(ctx: JobContext, job: ExchangeVectors) -> CodeAnswer:
     return make_handler(answer)(ctx, job)
 
 
-def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager["UnitSearcher"]:
+def _use_searcher(ctx: JobContext, inquiry: Inquiry) -> AbstractContextManager[UnitSearcher]:
     if "numpy" in sys.modules:
         inquiry.workspace.make_room(_SEARCH_MB)
     elif PROCESS_CACHE.measure_room_mb() < _FIRST_SEARCH_MB:  # the caches of a small tree can fill the worker too

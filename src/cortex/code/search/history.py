@@ -70,7 +70,7 @@ class CommitHistory:
         scores *= self._gains / (score_max or 1)
         best = pick_best(scores, SIMILAR_COMMITS)
         commits = commit_rows.read_commits(self._db, self._row_ids[best].tolist())
-        return list(map(CommitMatch, commits, scores[best].tolist()))
+        return list(map(CommitMatch, commits, scores[best].tolist(), strict=False))
 
     def _index_commits(self, inquiry: Inquiry, git: Git, oids: Sequence[str], deadline: float) -> None:
         missing = commit_rows.select_missing(self._db, oids)

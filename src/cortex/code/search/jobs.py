@@ -1,7 +1,7 @@
 """Requests, jobs and results for search. Clients import this module, so it must not import anything slow."""
 
 import re
-from typing import Annotated, ClassVar, Literal, TypeAlias
+from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta, Struct
 
@@ -18,7 +18,7 @@ RESULTS_DEFAULT = 10
 FILES_DEFAULT = 5
 RESULTS_MAX = 10_000
 
-SearchMode: TypeAlias = Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"]
+SearchMode = Literal["auto", "fused", "words", "meaning", "pattern", "tree-sitter", "similar"]
 SYNTAX_MODES = ("pattern", "tree-sitter")
 
 _Text = Annotated[str, Meta(min_length=1, max_length=QUERY_CHARS_MAX)]

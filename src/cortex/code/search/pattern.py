@@ -7,7 +7,7 @@ the pattern's text, with `$X` matching one node and `$$$` a sequence of siblings
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from tree_sitter import Node
 
@@ -35,7 +35,7 @@ _BODY_FIELDS = ("body", "consequence")
 _NEVER_MATCHED = ("function_declarator", *_STRING_CONTENTS)
 _STATEMENT_LISTS = re.compile(r"block|body|statements|statement_list|compound_statement|module|program|_file|_unit")
 
-Captures: TypeAlias = dict[str, tuple[int, int]]
+type Captures = dict[str, tuple[int, int]]
 
 
 class SyntaxMatch(NamedTuple):
@@ -51,9 +51,9 @@ class _Cursor(NamedTuple):
 
     siblings: Sequence[Node]
     place: int = 0
-    outer: "_Cursor | None" = None
+    outer: _Cursor | None = None
 
-    def advance(self, count: int = 1) -> "_Cursor | None":
+    def advance(self, count: int = 1) -> _Cursor | None:
         is_inside = self.place + count < len(self.siblings)
         return _Cursor(self.siblings, self.place + count, self.outer) if is_inside else self.outer
 

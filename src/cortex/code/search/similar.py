@@ -4,7 +4,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Hashable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import numpy as np
 
@@ -16,8 +16,6 @@ from cortex.code.search.tree_vectors import TreeVectors
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best, unite_positions
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, VARIABLE_KINDS, UnitId
 from cortex.errors import Invalid
-
-T = TypeVar("T", bound=Hashable)
 
 # The number of candidates from each source (terms, shape, vectors), in addition to the search's limit.
 CANDIDATES = 30
@@ -125,6 +123,6 @@ def _take_fingerprint(code: str) -> _Fingerprint:
     return _Fingerprint(Counter(list_terms(code.encode())), Counter(runs))
 
 
-def _measure_overlap(first: Counter[T], second: Counter[T]) -> float:
+def _measure_overlap[T: Hashable](first: Counter[T], second: Counter[T]) -> float:
     """Return the Dice coefficient of two multisets."""
     return 2 * (first & second).total() / max(first.total() + second.total(), 1)

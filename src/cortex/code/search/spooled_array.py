@@ -17,7 +17,7 @@ BLOCK_ELEMENTS = 16_384
 RESIDENT_BYTES_MAX = 1 << 20
 
 # The open temporary files, and the index connection that each was filled from.
-_connection_by_file: dict["SpooledTemporaryFile[bytes]", Tx] = {}
+_connection_by_file: dict[SpooledTemporaryFile[bytes], Tx] = {}
 
 
 def list_blocks(size: int) -> list[slice]:
@@ -74,7 +74,7 @@ def close_arrays(connections: set[Tx]) -> None:
             _discard(file)
 
 
-def _discard(file: "SpooledTemporaryFile[bytes]") -> None:
+def _discard(file: SpooledTemporaryFile[bytes]) -> None:
     _connection_by_file.pop(file, None)
     with suppress(OSError):  # closing repeats a write that has failed
         file.close()

@@ -20,7 +20,7 @@ STYLE_ENDINGS = (".css", ".scss", ".sass", ".less")
 class TextFiles:
     """The row id of each text file of a tree. Files that `previous` has need no lookup."""
 
-    def __init__(self, inquiry: Inquiry, previous: "TextFiles | None", deadline: float) -> None:
+    def __init__(self, inquiry: Inquiry, previous: TextFiles | None, deadline: float) -> None:
         view = inquiry.view
         paths = sorted(path for path in view.select_unparsed() if _may_be_text(view, path))
         self.notes: list[str] = []

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from itertools import islice
-from typing import TypeAlias
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,7 +13,7 @@ from cortex.code.search.spooled_array import SpooledArray, list_blocks
 from cortex.code.search.unit_table import Mask, Positions, Scores, UnitTable, pick_best
 from cortex.db.connect import Tx
 
-_Keys: TypeAlias = NDArray[np.int64]
+type _Keys = NDArray[np.int64]
 
 KEYS_AT_ONCE = 131_072
 
@@ -50,7 +49,7 @@ class _SignTable:
 class TreeVectors:
     """A tree's symbols, each linked to the vector of its text. Vectors that `previous` has loaded are reused."""
 
-    def __init__(self, db: Tx, table: UnitTable, space: VectorSpace, previous: "TreeVectors | None" = None) -> None:
+    def __init__(self, db: Tx, table: UnitTable, space: VectorSpace, previous: TreeVectors | None = None) -> None:
         self.table = table
         self.space = space
         self._db = db

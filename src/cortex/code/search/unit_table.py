@@ -4,7 +4,7 @@ import math
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeAlias
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -17,9 +17,9 @@ from cortex.code.search.file_table import FileTable
 from cortex.code.search.spooled_array import SpooledArray, list_blocks
 from cortex.code.units import UnitId
 
-Positions: TypeAlias = NDArray[np.int64]
-Scores: TypeAlias = NDArray[np.float32]
-Mask: TypeAlias = NDArray[np.bool_]
+type Positions = NDArray[np.int64]
+type Scores = NDArray[np.float32]
+type Mask = NDArray[np.bool_]
 
 BM25_K1 = 1.5
 BM25_B = 0.75
@@ -52,7 +52,7 @@ class WordScores:
 class UnitTable:
     """Arrays with one position per symbol. Positions are in path order, which breaks ties between equal scores."""
 
-    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: "UnitTable | None" = None) -> None:
+    def __init__(self, view: IndexedTree, texts: dict[str, int], previous: UnitTable | None = None) -> None:
         self.files: FileTable = FileTable(view, texts, previous.files if previous else None)
         self.languages = Counter(filter(None, self.files.languages))
         self.keys = SpooledArray(view.db, np.int64)

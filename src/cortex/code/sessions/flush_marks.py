@@ -42,7 +42,7 @@ class FlushMarks(NamedTuple):
     target: str
 
     @classmethod
-    def for_session(cls, tree: int, session: int, target: str) -> "FlushMarks":
+    def for_session(cls, tree: int, session: int, target: str) -> FlushMarks:
         """Return a session's marks. The key includes its id, since successive sessions can share a stored tree."""
         return cls(tree, f"{session}:{target}")
 

@@ -254,7 +254,7 @@ def _refuse_objections(trees: Three[Tree], conflicted: list[TrackedFile]) -> Non
     refused = [
         str(file.path)
         for file in conflicted
-        if try_git_merge(Three(*map(read_available, trees, file.places))) is not None
+        if try_git_merge(Three(*map(read_available, trees, file.places, strict=False))) is not None
     ]
     if refused:
         raise make_commit_conflict(refused)

@@ -1,6 +1,6 @@
 """Requests for work sessions. Clients import this module, so it imports nothing heavy."""
 
-from typing import Annotated, ClassVar, Literal, TypeVar
+from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta, Struct
 
@@ -9,8 +9,6 @@ from cortex.code.locks.jobs import LockToken
 from cortex.code.model import Isolation, MergeStrategy, ResolutionChoice
 from cortex.code.sessions import results
 from cortex.errors import Invalid
-
-R = TypeVar("R", bound=Struct)
 
 TTL_SECONDS_DEFAULT = 86_400
 TTL_SECONDS_MAX = 365 * 86_400
@@ -113,7 +111,7 @@ class ListSessions(WorkspaceJob[results.SessionList], frozen=True, kw_only=True)
     offset: Annotated[int, Meta(ge=0, le=1 << 31, description="Number of sessions to skip.")] = 0
 
 
-class SessionJob(WorkspaceJob[R], frozen=True, kw_only=True):
+class SessionJob[R: Struct](WorkspaceJob[R], frozen=True, kw_only=True):
     """A job about one session."""
 
     session: SessionField | None = None
@@ -151,7 +149,7 @@ class UpdateSession(SessionJob[results.SessionDetails], frozen=True, kw_only=Tru
     needs_environment: ClassVar[bool] = True
 
 
-class MergeJob(SessionJob[R], frozen=True, kw_only=True):
+class MergeJob[R: Struct](SessionJob[R], frozen=True, kw_only=True):
     """A job that plans the merge of a session."""
 
     into: IntoField | None = None

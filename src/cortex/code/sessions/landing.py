@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from cortex.code.merge.versions import Three
 from cortex.code.sessions.line_merges import includes_lines
@@ -18,10 +18,10 @@ LANDED_COMMITS_MAX = 1_000
 _LINE_MERGES_MAX = 500
 _DIFF = ("diff-tree", "-r", "-z", "--raw", "--no-renames", "--no-abbrev", "--ignore-submodules=none")
 
-_Files: TypeAlias = Mapping[str, FileEntry | None]
-_Changes: TypeAlias = list[PathChange]
+type _Files = Mapping[str, FileEntry | None]
+type _Changes = list[PathChange]
 # The latest change to each path, as of one commit.
-_State: TypeAlias = Mapping[str, PathChange]
+type _State = Mapping[str, PathChange]
 
 
 class _Commit(NamedTuple):

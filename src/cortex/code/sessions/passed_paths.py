@@ -95,7 +95,9 @@ def find_passed_paths(workspace: Workspace, session: CodeSession, trees: sides.S
     both = (one.path for one in changes if one.old and one.new and aimed.get(one.path) not in {None, one.old, one.new})
     driven = _select_driven(git, (path for path in both if not is_secret_file(path)))
     versions = Three(base, target, tree)
-    driven = {path for path in driven if try_git_merge(Three(*map(read_available, versions, [path] * 3))) is None}
+    driven = {
+        path for path in driven if try_git_merge(Three(*map(read_available, versions, [path] * 3, strict=True))) is None
+    }
     for side in (base, tree):
         driven -= select_uncommitted(workspace, side, driven)
     submodules = _select_submodules(trees, changes)

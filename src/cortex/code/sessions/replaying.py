@@ -6,7 +6,6 @@ No worktree or branch changes, and no hook or filter runs.
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
-from typing import TypeAlias, TypeVar
 
 from cortex.base.system.invocation import ENVIRON
 from cortex.code.context import JobContext
@@ -36,8 +35,7 @@ _OPTIONS = make_config_arguments(
 )
 _FIELDS = {"AUTHOR_NAME": "%an", "AUTHOR_EMAIL": "%ae", "AUTHOR_DATE": "@%ad", "NAME": "%cn", "EMAIL": "%ce"}
 
-T = TypeVar("T")
-_Version: TypeAlias = tuple[str, FileEntry | None]
+type _Version = tuple[str, FileEntry | None]
 
 
 class CommitWriter:
@@ -160,7 +158,7 @@ class CommitWriter:
         return FileEntry(self._store(merge.content), mode)
 
 
-def _swap_sides(versions: Three[T]) -> Three[T]:
+def _swap_sides[T](versions: Three[T]) -> Three[T]:
     return Three(versions.base, versions.theirs, versions.ours)
 
 

@@ -1,6 +1,6 @@
 """The results of jobs on sessions. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.result import Result
 from cortex.code.answers.results import ChangedUnit
@@ -14,7 +14,7 @@ from cortex.code.model import (
 )
 
 # Ordered by urgency. `calls`: our symbol calls theirs. `called_by`: their symbol uses ours.
-CollisionRelation: TypeAlias = Literal["same_unit", "calls", "called_by", "same_file"]
+CollisionRelation = Literal["same_unit", "calls", "called_by", "same_file"]
 
 
 class SessionDetails(Result, frozen=True, kw_only=True):

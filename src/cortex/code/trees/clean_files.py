@@ -35,7 +35,7 @@ _ENTRY = re.compile(
 _reading = threading.Lock()
 
 
-def read_clean_fingerprints(rules: GitRules) -> "array[int]":
+def read_clean_fingerprints(rules: GitRules) -> array[int]:
     """Return fingerprints for the files whose exact content git's index identifies, or nothing if git fails."""
     git = rules.git
     if len(rules.tracked.files) >= TRACKED_FILES_MIN:
@@ -47,7 +47,7 @@ def read_clean_fingerprints(rules: GitRules) -> "array[int]":
 
 
 @lru_cache(_CACHED_INDEXES)
-def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> "array[int]":
+def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> array[int]:
     """Read fingerprints from git's index. Caching is safe, since an outdated fingerprint matches nothing."""
     git = Git(root, folders)
     fingerprints = array("q")

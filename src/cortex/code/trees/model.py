@@ -1,13 +1,13 @@
 """The values that describe trees. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.git.model import PathChange
 
-TreeKind: TypeAlias = Literal["worktree", "folder", "commit", "virtual"]
-SkipReason: TypeAlias = Literal[
+TreeKind = Literal["worktree", "folder", "commit", "virtual"]
+SkipReason = Literal[
     "quarantined", "too_large", "minified", "binary", "lfs_pointer", "unreadable", "invalid_name", "repository"
 ]
 

@@ -5,7 +5,6 @@ import os
 import posixpath
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import TypeAlias
 
 from cortex.base.system.name_folding import Fold
 from cortex.code.trees.model import SkippedPath, TreeKind
@@ -18,7 +17,7 @@ from cortex.git.packed_files import PackedFiles, TreeFiles
 from cortex.git.program import GitHead
 
 # Returns the content of a blob, or None if neither git nor the workspace database has it.
-ReadBlob: TypeAlias = Callable[[str], bytes | None]
+type ReadBlob = Callable[[str], bytes | None]
 
 _LINKS_MAX = 40
 
@@ -75,7 +74,7 @@ class Tree:
             self._digest ^= _hash_entry(path, entry)
         self.assume_files(files, self.revision)
 
-    def copy_files(self, other: "Tree") -> None:
+    def copy_files(self, other: Tree) -> None:
         """Copy another tree's files, like `replace_files` but much faster if this tree is empty."""
         if self.files:
             self.replace_files(other.files)

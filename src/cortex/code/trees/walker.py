@@ -7,7 +7,6 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain
 from pathlib import Path
-from typing import TypeAlias
 
 from cortex.base.system.name_folding import find_fold, find_stored_path
 from cortex.code.trees.ignore import FolderRules, GitRules
@@ -18,7 +17,7 @@ from cortex.git import paths
 from cortex.git.git_layout import find_git_folders, is_linked_worktree
 from cortex.git.program import Git
 
-_Rules: TypeAlias = GitRules | FolderRules
+type _Rules = GitRules | FolderRules
 
 # Installed packages, caches and other tools' repositories are always skipped, unless git tracks them.
 _TOOL_FOLDERS = {"node_modules", "__pycache__", ".hg", ".svn", ".jj"}

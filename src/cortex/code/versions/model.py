@@ -1,12 +1,12 @@
 """The values that describe versions. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.result import Result
 from cortex.git.model import REGULAR, FileEntry
 
-StoredKind: TypeAlias = Literal["disk", "virtual", "snapshot", "source"]
-Omission: TypeAlias = Literal["secret", "too_large", "budget", "forgotten"]
+StoredKind = Literal["disk", "virtual", "snapshot", "source"]
+Omission = Literal["secret", "too_large", "budget", "forgotten"]
 
 OMISSION_TEXTS: dict[Omission | None, str] = {
     "secret": "secrets files are left out",

@@ -48,7 +48,7 @@ class _Worktree:
     identity: object
     tree: DiskTree | None = None
     early_edits: EarlyEdits | None = None
-    fingerprints: "array[int]" = field(default_factory=lambda: array("q"))
+    fingerprints: array[int] = field(default_factory=lambda: array("q"))
     visited_at: float = float("-inf")
     rest_seconds: float = 0.0
     deleted_at: dict[str, float] = field(default_factory=dict)

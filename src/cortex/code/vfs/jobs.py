@@ -1,14 +1,12 @@
 """Requests for files and their versions."""
 
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct
 
 from cortex.code.jobs import TreeJob, WorkspaceJob
 from cortex.code.vfs import results
 from cortex.errors import Invalid
-
-R = TypeVar("R", bound=Struct)
 
 _Text = Annotated[str, Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z", extra={"form": "text without NUL"})]
 _Count = Annotated[int, Meta(ge=0, le=2**53)]
@@ -96,7 +94,7 @@ class DiffFiles(TreeJob[results.FileDifferences], frozen=True, kw_only=True):
         _refuse_both(self, "to_version", "until")
 
 
-class WritingJob(TreeJob[R], frozen=True, kw_only=True):
+class WritingJob[R: Struct](TreeJob[R], frozen=True, kw_only=True):
     """A job that changes files."""
 
     writes: ClassVar[bool] = True

@@ -71,7 +71,7 @@ class VersionedTree:
         present = {worktree.root for worktree in self.workspace.worktrees()} | {MAIN_TREE_NAME}
         return [row.name for row in rows.list_trees(self.store.db, "disk") if row.name not in present]
 
-    def open_other(self, name: str | None) -> "VersionedTree":
+    def open_other(self, name: str | None) -> VersionedTree:
         if name is None:
             return self
         tree = _find_tree(self.ctx, self.workspace, name, self.tree.root)

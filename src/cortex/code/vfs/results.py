@@ -1,13 +1,13 @@
 """Results for files and their versions. Clients import this module, so it imports nothing heavy."""
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.anchors import SessionChange
 from cortex.base.result import Result
 from cortex.code.trees.model import TreeInfo
 from cortex.code.versions.model import FileVersion, StoredTree
 
-ContentEncoding: TypeAlias = Literal["utf-8", "base64"]
+ContentEncoding = Literal["utf-8", "base64"]
 
 
 class TreeFileVersion(FileVersion, frozen=True, kw_only=True):

@@ -4,7 +4,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, closing, suppress
-from typing import TYPE_CHECKING, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from msgspec import Raw, Struct
 from msgspec.structs import replace
@@ -25,9 +25,8 @@ if TYPE_CHECKING:
     from cortex.base.channel import Channel
     from cortex.code.worker.runner import JobRunner
 
-R = TypeVar("R", bound=Struct)
 # None means that the worker died.
-_Outcome: TypeAlias = Raw | JobDeclined | None
+type _Outcome = Raw | JobDeclined | None
 
 READ_ATTEMPTS_MAX = 3
 # After a worker fails to start, jobs run in this process for this long.
@@ -60,7 +59,7 @@ class CodeClient:
             with suppress(OSError, Unavailable):  # no worker can run if the folder is not writable
                 self._resources.enter_context(keeper.keep_worker(self._files))
 
-    def run(
+    def run[R: Struct](
         self,
         job: Job[R],
         caller: JobCaller,
@@ -109,7 +108,7 @@ class CodeClient:
             return JobDeclined()
         return _exchange(connection, order, progress, check)
 
-    def _open_runner(self) -> "JobRunner":
+    def _open_runner(self) -> JobRunner:
         invocation.require_own_process()  # an index is too large to load in the resident process
         from cortex.code.worker.runner import JobRunner  # imported late: it loads the index and the resolver
 
@@ -120,7 +119,7 @@ class CodeClient:
             return self._runner
 
 
-def _exchange(connection: "Channel", order: RunOrder, progress: Progress, check: WaitCheck) -> _Outcome:
+def _exchange(connection: Channel, order: RunOrder, progress: Progress, check: WaitCheck) -> _Outcome:
     """Send a request, wait for its result and close the connection."""
     with closing(connection):
         try:

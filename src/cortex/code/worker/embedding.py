@@ -33,7 +33,7 @@ class TreeEmbedder:
 
     job: ExchangeVectors
     exchange: Callable[[ExchangeVectors], TextBatch]
-    embed: Callable[[Sequence[str]], Iterable[tuple[str, "Vectors | CortexError"]]]
+    embed: Callable[[Sequence[str]], Iterable[tuple[str, Vectors | CortexError]]]
     refused: dict[int, CortexError] = field(default_factory=dict)
 
     def embed_urgent(self, search: SearchCode) -> TextBatch:
@@ -84,7 +84,7 @@ def is_worker_running(files: WorkerFiles) -> bool:
     return connection is not None
 
 
-def quantize_vector(vector: "Vectors") -> bytes:
+def quantize_vector(vector: Vectors) -> bytes:
     """Encode a vector as one signed byte for each dimension. Only its direction is preserved."""
     quantized: bytes = (vector * (_INT8_MAX / abs(vector).max())).round().astype("int8").tobytes()
     return quantized

@@ -34,7 +34,7 @@ class WorkerLauncher:
         self._files = files
         self._build = identify_build()
 
-    def connect(self, check_cancelled: WaitCheck) -> "Channel":
+    def connect(self, check_cancelled: WaitCheck) -> Channel:
         """Return a connection that is ready for a job. Raises OSError if no worker can be started, or TimedOut."""
         check = launch.limit_wait(self._files, check_cancelled)
         while (connection := self._connect_to_current(check)) is None:
@@ -47,7 +47,7 @@ class WorkerLauncher:
             time.sleep(POLL_SECONDS)
         return connection
 
-    def borrow_workers(self, check_cancelled: WaitCheck) -> Iterator["Channel"]:
+    def borrow_workers(self, check_cancelled: WaitCheck) -> Iterator[Channel]:
         """Yield connections to the workers of other mount namespaces, unless this one has its own.
 
         A sandbox that is created for each command usually shows the host's files, and need not start a worker.
@@ -68,7 +68,7 @@ class WorkerLauncher:
             elif greeted:
                 greeted[0].close()
 
-    def _connect_to_current(self, check: WaitCheck) -> "Channel | None":
+    def _connect_to_current(self, check: WaitCheck) -> Channel | None:
         greeted = launch.await_greeting(self._files.address, check)
         if greeted is None:
             return None
@@ -80,7 +80,7 @@ class WorkerLauncher:
         launch.stop_process(connection, check)
         return None
 
-    def _start(self, check: WaitCheck) -> "Channel":
+    def _start(self, check: WaitCheck) -> Channel:
         if sys.platform == "linux":
             with suppress(ConnectionError, FileNotFoundError):  # fail at once if a sandbox forbids sockets
                 channel.SocketChannel(os.devnull)

@@ -60,7 +60,7 @@ class JobFailure(Struct, frozen=True, tag="failure"):
     retry_after_ms: int | None
 
     @classmethod
-    def from_error(cls, error: errors.CortexError) -> "JobFailure":
+    def from_error(cls, error: errors.CortexError) -> JobFailure:
         """Convert an error, escaping any bytes in file names that are not UTF-8."""
         message, hint = (text.encode(errors="backslashreplace").decode() for text in (error.message, error.hint))
         return cls(error.kind, message, hint, error.retry_after_ms)

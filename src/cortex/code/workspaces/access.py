@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from msgspec import structs
 
@@ -22,8 +22,6 @@ from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.git import paths
 from cortex.git.git_layout import real_path
 from cortex.settings import project_detection
-
-T = TypeVar("T")
 
 _CREATE_HINT = "register one with `cortex workspace create NAME FOLDER`"
 
@@ -56,7 +54,9 @@ class OpenedTree(NamedTuple):
         return self.view.has_file(path) or self.view.has_folder(path)
 
 
-def ask_tree(ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T], deadline: float | None = None) -> T:
+def ask_tree[T](
+    ctx: JobContext, job: TreeJob[Any], query: Callable[[OpenedTree], T], deadline: float | None = None
+) -> T:
     """Run `query` on the job's tree. It is retried if a file or the index changes while it runs."""
     target = find_target(ctx, job)
     with use_workspace(ctx, target.record) as workspace:

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from typing import TypeAlias, TypeVar
 from weakref import WeakSet
 
 from cortex.base.progress import Progress, ignore_progress
@@ -37,11 +36,9 @@ from cortex.errors import NotFound
 from cortex.git.git_layout import find_git_folders
 from cortex.git.model import FileEntry, PathChange
 
-T = TypeVar("T")
-
 # A listener receives each batch of changes on disk at least once, inside a transaction of the workspace database. For a
 # new worktree, the changes are its differences from HEAD. A listener must not refresh a tree.
-ChangeListener: TypeAlias = Callable[["Workspace", DiskTree, Sequence[SeenChange]], None]
+type ChangeListener = Callable[["Workspace", DiskTree, Sequence[SeenChange]], None]
 
 # The number of times to retry a query if files or the index change while it runs.
 RETRIES_MAX = 3
@@ -117,7 +114,7 @@ class Workspace(Resident):
             self.indexer.source_bytes_max = self.settings.file_kb << 10
             self._views.clear()
 
-    def retry(self, query: Callable[[], T]) -> T:
+    def retry[T](self, query: Callable[[], T]) -> T:
         """Run a query that changes only the index. Retry if files change, and rebuild the index if it is damaged."""
         was_rebuilt = False
         for _ in range(RETRIES_MAX):

@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 from msgspec import Struct, structs
@@ -24,8 +24,6 @@ _RECORD_BYTES_MAX = 64 << 20
 _LIST = "sources.json"
 # The sources of the kind `project`. An earlier release may share the folder, and must not see them.
 _ADOPTED = "adopted.json"
-
-T = TypeVar("T")
 
 
 class FollowedSource(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -256,7 +254,7 @@ def locate_record(
     return locate_folder(settings) / f"{source.id}.{suffix}"
 
 
-def read_record(path: Path, kind: type[T]) -> T | None:
+def read_record[T](path: Path, kind: type[T]) -> T | None:
     """Return None for a missing or damaged record. The next import writes it again."""
     try:
         return msgspec.msgpack.decode(path.read_bytes(), type=kind)

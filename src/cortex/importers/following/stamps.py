@@ -90,7 +90,7 @@ class Stamps(Struct):
         folder, name = os.path.split(os.fsencode(path))
         return self.files.get(folder, {}).get(name, UNSETTLED) not in {UNSETTLED, _read_stamp(os.fsencode(path))}
 
-    def list_edited(self, before: "Stamps") -> list[str] | None:
+    def list_edited(self, before: Stamps) -> list[str] | None:
         """Return the files whose stamps differ from `before`, or None if any file or folder came or went."""
         if self.describe_layout() != before.describe_layout():
             return None
@@ -113,7 +113,7 @@ class Stamps(Struct):
         except OSError:
             return -1
 
-    def _is_relevant(self, entry: "os.DirEntry[bytes]") -> bool:
+    def _is_relevant(self, entry: os.DirEntry[bytes]) -> bool:
         name = entry.name.lower()
         if self.only_rules:
             return name.endswith(_RULE_ENDINGS) or b"rules" in name or entry.is_dir(follow_symlinks=False)

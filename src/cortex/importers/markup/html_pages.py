@@ -59,7 +59,7 @@ class Element:
     tag: str
     attributes: dict[str, str]
     line: int
-    children: "list[Element | str]" = field(default_factory=list)
+    children: list[Element | str] = field(default_factory=list)
     # Set for an element that lies before the page's first heading, or outside its <main>.
     is_margin: bool = False
     # The indexes of a block's lines in the outline, once that is built.
@@ -80,7 +80,7 @@ class Element:
         """Whether it is a <section>, or the <div> that Docutils, Pandoc or Asciidoctor writes in place of one."""
         return self.tag == "section" or self.has_class("section") or self.get("class").startswith(("sect1", "sect2"))
 
-    def walk(self) -> "Iterator[Element]":
+    def walk(self) -> Iterator[Element]:
         waiting = [self]
         while waiting:
             element = waiting.pop()
@@ -98,7 +98,7 @@ def read_outline(path: Path, name: str, options: ReadOptions) -> NoteOutline:
     return read_page(path, options).build_outline()
 
 
-def read_page(path: Path, options: ReadOptions) -> "HtmlPage":
+def read_page(path: Path, options: ReadOptions) -> HtmlPage:
     lines = read_lines(path, options)
     front = front_matter.extract(lines)  # static site generators put it before the HTML
     return HtmlPage("\n".join(lines), front)

@@ -10,7 +10,7 @@ import json
 import re
 import tomllib
 from collections.abc import Iterator, Sequence
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from cortex.base import fences
 from cortex.importers.items import Notice, Skip
@@ -20,7 +20,7 @@ IMPORT_FRONT_LINES_MAX = 1_000
 _DEPTH_MAX = 12
 _PARSED_CHARS_MAX = 64 << 10
 
-Value: TypeAlias = "str | bool | list[Value] | dict[str, Value]"
+type Value = "str | bool | list[Value] | dict[str, Value]"
 
 _CLOSING = {"---": ("---", "..."), "+++": ("+++",), ";;;": (";;;",), "{": ("}",)}
 _OPENING = re.compile(r"(---|\+\+\+|;;;|\{)(?:yaml|toml|json)?")
@@ -183,7 +183,7 @@ def _read_value(text: str) -> Value:
     return [row[2:].strip(" \"'") for row in rows] if all(row.startswith("- ") for row in rows) else " ".join(rows)
 
 
-def _parse_yaml(text: str) -> "Value | None":
+def _parse_yaml(text: str) -> Value | None:
     """Build a value from parser events, so that aliases are not expanded and `no`, `1.10` and `12:30` stay text."""
     yaml = importlib.import_module("yaml")
     masked = _TAG_OR_LINK.sub(lambda found: found[0].translate(_MASK), text)

@@ -98,7 +98,7 @@ class NoteOutline:
         self.skip(first, last, "it includes another file, which is not read")
         self.update_details(has_include=True)
 
-    def finish(self) -> "NoteOutline":
+    def finish(self) -> NoteOutline:
         """Give each section its end. Call this after the last line is added."""
         ends = [*(section.line - 1 for section in self.sections[1:]), len(self.lines)]
         self.sections = [structs.replace(each, end=end) for each, end in zip(self.sections, ends, strict=True)]

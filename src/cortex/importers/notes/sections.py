@@ -140,7 +140,7 @@ def _join_blocks(line: int, blocks: list[str]) -> Iterator[tuple[int, str]]:
 
 
 @cache
-def _load_parser(*, blocks: bool) -> "MarkdownIt":
+def _load_parser(*, blocks: bool) -> MarkdownIt:
     """Return the block parser or the inline parser, importing the library on first use.
 
     They are separate because inline parsing takes most of the time and is needed only for headings.

@@ -100,7 +100,7 @@ def read_records(
 
 
 def _read_rows(
-    rows: Iterator[TableRow | Skip], header: list[str], layout: "_Layout", sheet: str | None, *, ragged: bool
+    rows: Iterator[TableRow | Skip], header: list[str], layout: _Layout, sheet: str | None, *, ragged: bool
 ) -> Iterator[Record | Entry]:
     for entry in rows:
         if isinstance(entry, Skip):

@@ -210,7 +210,7 @@ class SourceFiles(ExitStack):
             self.folders.append(folder)
 
     @cached_property
-    def _unpacker(self) -> "Unpacker":
+    def _unpacker(self) -> Unpacker:
         from cortex.importers.sources.archives import Unpacker  # only archives need zipfile, which is slow to import
 
         return Unpacker()

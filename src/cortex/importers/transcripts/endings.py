@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from itertools import chain, islice
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.importers.transcripts import lines
 from cortex.importers.transcripts.clients import ADAPTERS
@@ -25,7 +25,7 @@ _BEFORE_PROMPT_BYTES = 64 << 10
 _BEFORE_PROMPT_LINES = 30
 
 # What a line shows. A "text" of the model may be its answer or a remark before a tool call. A "long" line did not fit.
-EndingKind: TypeAlias = Literal["answer", "text", "prompt", "work", "interruption", "error", "long"]
+type EndingKind = Literal["answer", "text", "prompt", "work", "interruption", "error", "long"]
 
 _ANSWER_KINDS: dict[str, EndingKind] = {"final": "answer", "remark": "work", "unknown": "text"}
 _NOTICE_KINDS: dict[str, EndingKind] = {"completion": "answer", "error": "error", "interruption": "interruption"}

@@ -1,9 +1,9 @@
 """Access to the fields of a JSON value whose shape is not guaranteed."""
 
 from collections.abc import Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
-Line: TypeAlias = dict[str, Any]
+type Line = dict[str, Any]
 
 
 def get_text(value: Mapping[str, Any], *keys: str) -> str:

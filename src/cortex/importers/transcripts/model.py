@@ -1,7 +1,7 @@
 """An agent session as every client's adapter describes it. Its texts are not screened yet."""
 
 from collections.abc import Iterator
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from msgspec import Struct
 
@@ -9,7 +9,7 @@ from cortex.base import times
 from cortex.errors import Invalid
 
 # The client also writes in the user's name, for example to report that a background task has ended.
-Sender: TypeAlias = Literal["person", "script", "client"]
+type Sender = Literal["person", "script", "client"]
 
 
 class Branch(Struct):

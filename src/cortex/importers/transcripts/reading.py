@@ -5,7 +5,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
-from typing import TypeAlias
 
 import msgspec
 
@@ -35,7 +34,7 @@ _MARKER_BYTES_MAX = 16 << 10
 _SEARCHED_LINE_BYTES = 16 << 20
 
 # Returns the step to keep in place of this one, or None.
-StepFilter: TypeAlias = Callable[[TurnStep], TurnStep | None]
+type StepFilter = Callable[[TurnStep], TurnStep | None]
 
 _UNDONE = Branch(is_undone=True)
 _ONLY_FILE = SessionPart(Path())

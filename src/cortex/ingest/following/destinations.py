@@ -105,7 +105,7 @@ def _stamp_index(run: SourceRun, discovered: Sequence[Discovered], skipped: Sequ
 
 
 async def leave_other_database(
-    run: SourceRun, file: SourceFile, report: FileImported, request: ImportFiles, publication: "Publication | None"
+    run: SourceRun, file: SourceFile, report: FileImported, request: ImportFiles, publication: Publication | None
 ) -> bool:
     """End the facts that an imported file has in the database that it no longer belongs to.
 

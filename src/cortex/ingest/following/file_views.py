@@ -43,7 +43,7 @@ class DiskView:
     """The files where they are. `commit` is empty."""
 
     commit = ""
-    publication: "Publication | None" = None
+    publication: Publication | None = None
 
     def __init__(self, run: SourceRun) -> None:
         self._run = run
@@ -218,7 +218,7 @@ class BranchView(DiskView):
             if not target.is_symlink():
                 self._stamps[str(target)] = stamp
 
-    def _copy_blob(self, git: "Git", name: str, size: int | None) -> None:
+    def _copy_blob(self, git: Git, name: str, size: int | None) -> None:
         if (target := self._prepare(name)) is None:
             return
         mode, blob = self._blobs[name]
@@ -257,7 +257,7 @@ class PublishedView(BranchView):
         "git does not have its pushed text, as with Git LFS or a partial clone: pull, or run `cortex import FILE`"
     )
 
-    def __init__(self, run: SourceRun, root: Path, publication: "Publication", copy: Path) -> None:
+    def __init__(self, run: SourceRun, root: Path, publication: Publication, copy: Path) -> None:
         super().__init__(run, root, BranchTip(publication.commit, is_checked_out=False), copy)
         self.publication = publication
         self._private = {file.path for file in run.state.files.values() if file.is_private}
@@ -275,7 +275,7 @@ class PublishedView(BranchView):
 class AdoptedView(PublishedView):
     """A copy of the published Markdown, and of the files that say which of it to skip. Nothing comes from the disk."""
 
-    def __init__(self, run: SourceRun, root: Path, publication: "Publication", copy: Path) -> None:
+    def __init__(self, run: SourceRun, root: Path, publication: Publication, copy: Path) -> None:
         super().__init__(run, root, publication, copy)
         regular = {name for name, (mode, _) in self._blobs.items() if mode != _LINK}
         self.names = set(self._blobs)
@@ -330,7 +330,7 @@ def _has_content(path: Path, data: bytes) -> bool:
 
 
 @contextmanager
-def _open_git(root: Path) -> Iterator["Git"]:
+def _open_git(root: Path) -> Iterator[Git]:
     from cortex.ingest.team import clone  # not needed on the default branch
 
     try:

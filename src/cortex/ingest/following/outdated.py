@@ -79,7 +79,7 @@ class OutdatedFiles(Struct):
             return structs.replace(value, **{name: self.mark_facts(one) for name, one in structs.asdict(value).items()})
         return value
 
-    def mark_briefing(self, briefing: "Briefing", *, has_query: bool) -> "Briefing":
+    def mark_briefing(self, briefing: Briefing, *, has_query: bool) -> Briefing:
         """Write a briefing again, since the caveats and notes count towards its token budget."""
         from cortex.memory.recall import briefings  # other reads do not need them
 

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from msgspec import Struct, structs
 
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.search.recall import Recall
 
-R = TypeVar("R", bound=Struct)
 
 # A read waits this long for changed files to be imported. The next one continues the import.
 REFRESH_SECONDS = 10
@@ -49,7 +48,7 @@ class FollowedCall:
         self.has_imported = False
         self._call = call
 
-    async def proceed(self, request: Request[R]) -> R:
+    async def proceed[R: Struct](self, request: Request[R]) -> R:
         """Run the next steps. A device syncs when it imports, so its project may have a new name by now."""
         local = self.backend.local
         if self.has_imported and local and self.settings.has_hub_file and await local.database.read(has_renames):
@@ -58,7 +57,7 @@ class FollowedCall:
         return await self._call.proceed(request)
 
     @property
-    def access(self) -> "MemoryAccess":
+    def access(self) -> MemoryAccess:
         from cortex.ingest.imports.memory_access import MemoryAccess
 
         return MemoryAccess(self.settings, self.backend.call, self.backend.local)
@@ -84,7 +83,7 @@ class FollowedCall:
         return self.name_project(request), USER
 
 
-def run_step(call: OperationCall, step: FollowingStep, request: Request[R]) -> Awaitable[R]:
+def run_step[R: Struct](call: OperationCall, step: FollowingStep, request: Request[R]) -> Awaitable[R]:
     return cast("Awaitable[R]", _STEPS[step](FollowedCall(call), request))
 
 
@@ -138,7 +137,7 @@ async def refresh_user_files(call: OperationCall) -> None:
     await _refresh(FollowedCall(call), (USER,))
 
 
-async def _read_facts(call: FollowedCall, request: Request[R]) -> R:
+async def _read_facts[R: Struct](call: FollowedCall, request: Request[R]) -> R:
     is_prompt_hook = getattr(request, "prompt", None) is not None
     found = await _refresh(call, call.list_projects(request), may_wait=not is_prompt_hook)
     with suspend_following():  # an operation may consist of many reads
@@ -146,7 +145,7 @@ async def _read_facts(call: FollowedCall, request: Request[R]) -> R:
     return add_notes(result, found.notes)
 
 
-async def _sync(call: FollowedCall, request: Request[R]) -> R:
+async def _sync[R: Struct](call: FollowedCall, request: Request[R]) -> R:
     """Sync with the hub, then import and send the published files that had to wait for that."""
     result = await call.proceed(request)
     with suppress(Unavailable):  # `doctor` reports a damaged list
@@ -157,7 +156,7 @@ async def _sync(call: FollowedCall, request: Request[R]) -> R:
     return result
 
 
-async def _recall(call: FollowedCall, request: "Recall") -> "Briefing":
+async def _recall(call: FollowedCall, request: Recall) -> Briefing:
     # A server cannot tell a start hook from its other clients.
     found = await _refresh(call, call.list_projects(request), is_for_hook=call.caller.face == "rest")
     briefing = await call.proceed(request)
@@ -166,7 +165,7 @@ async def _recall(call: FollowedCall, request: "Recall") -> "Briefing":
     return found.mark_briefing(briefing, has_query=bool((request.query or "").strip()))
 
 
-async def _list_documents(call: FollowedCall, request: "ListDocuments") -> "ImportedDocuments":
+async def _list_documents(call: FollowedCall, request: ListDocuments) -> ImportedDocuments:
     from cortex.ingest.following import listing
 
     await _refresh(call, (call.name_project(request), USER))
@@ -176,7 +175,7 @@ async def _list_documents(call: FollowedCall, request: "ListDocuments") -> "Impo
     return structs.replace(result, documents=listed, followed=paths if call.caller.grant.key is None else [])
 
 
-async def _diagnose(call: FollowedCall, request: "Diagnose") -> "Diagnosis":
+async def _diagnose(call: FollowedCall, request: Diagnose) -> Diagnosis:
     from cortex.ingest.following import exposed, listing
 
     if call.caller.grant.key is not None:
@@ -190,7 +189,7 @@ async def _diagnose(call: FollowedCall, request: "Diagnose") -> "Diagnosis":
     return structs.replace(result, ok=result.ok and all(each.ok for each in added), checks=[*result.checks, *added])
 
 
-async def _audit(call: FollowedCall, request: "AuditFacts") -> "AuditReport":
+async def _audit(call: FollowedCall, request: AuditFacts) -> AuditReport:
     result = await _read_facts(call, request)
     if request.paths or (request.kinds and "stale" not in request.kinds):
         return result
@@ -208,7 +207,7 @@ async def _find_changed_files(call: FollowedCall, project: str) -> list[str]:
     return changed
 
 
-async def _import(call: FollowedCall, request: "ImportFiles") -> "ImportReport":
+async def _import(call: FollowedCall, request: ImportFiles) -> ImportReport:
     if request.follow and (call.folder is None or call.caller.face in {"rest", "dashboard"}):
         raise Invalid("a server cannot follow a client's files", "run `cortex import --follow` where the files are")
     if request.follow:
@@ -231,7 +230,7 @@ async def _import(call: FollowedCall, request: "ImportFiles") -> "ImportReport":
     return result
 
 
-async def _end_documents(call: FollowedCall, request: "EndDocuments") -> "ImportedDocuments":
+async def _end_documents(call: FollowedCall, request: EndDocuments) -> ImportedDocuments:
     if request.forget_shared:
         from cortex.ingest.following import exposed
 
@@ -251,7 +250,7 @@ async def _end_documents(call: FollowedCall, request: "EndDocuments") -> "Import
     return await stopping.end_followed(call.access, request, project, call.folder, call.proceed)
 
 
-async def _rename_project(call: FollowedCall, request: "RenameProject") -> "RenamedProject":
+async def _rename_project(call: FollowedCall, request: RenameProject) -> RenamedProject:
     result = await call.proceed(request)
     old = check_name(request.old)
 

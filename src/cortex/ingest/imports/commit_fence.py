@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Annotated, ClassVar, TypeVar
+from typing import Annotated, ClassVar
 
 from msgspec import Meta
 
@@ -16,8 +16,6 @@ from cortex.ops.context import Context
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Order
 
-R = TypeVar("R")
-
 Published = Annotated[
     dict[
         Annotated[str, Meta(max_length=limits.NAME_CHARS_MAX)],
@@ -27,7 +25,7 @@ Published = Annotated[
 ]
 
 
-class FencedCommand(Command[R], frozen=True, kw_only=True, tag="fenced_command"):
+class FencedCommand[R](Command[R], frozen=True, kw_only=True, tag="fenced_command"):
     """The command that applies another, unless a clone has recorded a different commit in the meantime."""
 
     order: ClassVar[Order] = "gossip"
@@ -51,7 +49,7 @@ class _FencedJournal:
     project: str
     published: Published
 
-    async def commit(self, command: Command[R]) -> R:
+    async def commit[R](self, command: Command[R]) -> R:
         ((repository, commit),) = self.published.items()
         fenced = FencedCommand(
             actor=command.actor,
@@ -63,7 +61,7 @@ class _FencedJournal:
         )
         return await self.journal.commit(fenced)
 
-    async def commit_events(self, decide: Callable[[Tx], Proposal[R]]) -> R:
+    async def commit_events[R](self, decide: Callable[[Tx], Proposal[R]]) -> R:
         return await self.journal.commit_events(decide)
 
     async def catch_up(self, seconds: float | None = None) -> None:

@@ -8,7 +8,7 @@ import itertools
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base import ids, limits
 from cortex.base.result import Result
@@ -36,7 +36,6 @@ from cortex.votes.log import Log
 IMPORT_OLD_AGENTS_BATCH = 100
 
 Facts = Mapping[int | str | float, str]
-T = TypeVar("T")
 
 _SUFFIX_CHARS = 8
 
@@ -146,7 +145,7 @@ async def import_votes(ctx: Context, state: VotesImport, facts: Facts) -> None:
         ctx.progress(done, len(state.source.votes), state.label)
 
 
-def _split_batches(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def _split_batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     return (items[at : at + size] for at in range(0, len(items), size))
 
 

@@ -9,10 +9,10 @@ from functools import partial
 from typing import cast
 
 import msgspec
-from msgspec import structs
+from msgspec import Struct, structs
 
 from cortex.base.plurals import format_count
-from cortex.base.request_base import R, Request
+from cortex.base.request_base import Request
 from cortex.base.system.invocation import get_current_folder
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid, describe_invalid
@@ -92,7 +92,7 @@ def _note_first_shares(report: ImportReport, new_projects: set[str]) -> ImportRe
     return structs.replace(report, files=files)
 
 
-async def _read_locally(ctx: Context, request: Request[R]) -> R:
+async def _read_locally[R: Struct](ctx: Context, request: Request[R]) -> R:
     from cortex.ops.facts.projects import ListProjects, list_projects  # few imports need it
 
     reader = list_projects if isinstance(request, ListProjects) else documents.list_documents

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -22,8 +21,6 @@ from cortex.settings.project_detection import USER
 
 _NO_API_KEY = "it is private, and an API key cannot store a private fact; import it on your own machine"
 _COUNTS = ("parts", "stored", "revised", "duplicates", "skipped", "lost", "ended", "personal")
-
-_Task = TypeVar("_Task", bound=ImportTask)
 
 
 class _WholeTask(ImportTask):
@@ -97,7 +94,9 @@ class FileRouter:
         private.takes_private, private.keeps_user = True, shared.keeps_user
         return _add_reports(report, await import_file(private))
 
-    def _create_task(self, kind: type[_Task], ctx: Context, source: SourceFile, *, is_private: bool) -> _Task:
+    def _create_task[Task: ImportTask](
+        self, kind: type[Task], ctx: Context, source: SourceFile, *, is_private: bool
+    ) -> Task:
         copies, decisions, index = self._state[is_private]
         return kind(ctx, source, self._project, self._request, copies, decisions, self.reviews, index)
 

@@ -95,7 +95,7 @@ class ImportTask:
     def read_entries(self) -> Iterator[Entry]:
         return readers.read(self.path, self.format, name=self.name, options=self.request.read_options())
 
-    def add_results(self, other: "ImportTask") -> None:
+    def add_results(self, other: ImportTask) -> None:
         """Add the results of a task that imported a part of the same file."""
         for name in ("stored", "revised", "duplicates", "passages", "ended", "personal"):
             setattr(self, name, getattr(self, name) + getattr(other, name))

@@ -53,7 +53,7 @@ class ForgottenNotes(ExitStack):
         return [str(at) for at in known if at] or [times.now()]
 
     @cached_property
-    def _quotes(self) -> "ForgottenQuotes | None":
+    def _quotes(self) -> ForgottenQuotes | None:
         from cortex.memory.erasure import forgotten_quotes  # most memories have forgotten nothing
 
         return None if self._private is None else forgotten_quotes.read_forgotten(self._private, self._settings)
@@ -69,7 +69,7 @@ class ForgottenNotes(ExitStack):
         return [tx for tx in opened if tx.table_exists("main", "forgotten_part")]
 
     @cached_property
-    def _lines(self) -> "ForgottenLines | None":
+    def _lines(self) -> ForgottenLines | None:
         if not any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in self._databases):
             return None
         # These are slow to import, and most memories have forgotten nothing.

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from msgspec import structs
 
@@ -26,7 +26,6 @@ from cortex.ingest.team.model import (
 from cortex.memory.facts.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.ops.operation import Request
 
-T = TypeVar("T")
 Call = Callable[[Request[Any]], Awaitable[Any]]
 Watch = Callable[[Path], object]
 # A memory that is not `shared` follows a rewritten branch by itself. `replace` accepts any commit.
@@ -96,7 +95,7 @@ def watch_branch(git: Git, remote: TeamRemote, state: SourceState, watch: Watch)
     return branch
 
 
-async def run_git_work(work: Callable[..., T], *arguments: object) -> T:
+async def run_git_work[T](work: Callable[..., T], *arguments: object) -> T:
     try:
         return await asyncio.to_thread(work, *arguments)
     except Unavailable as error:  # the caller takes this kind for an unreachable memory, which it does not report

@@ -8,7 +8,7 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct, json, structs
 
@@ -23,8 +23,6 @@ from cortex.requests import ForgetFact, ForgetFacts, ListFacts, NewFact, Retract
 # The number of attempts at a change while other processes keep changing the same fact.
 ATTEMPTS_MAX = 50
 
-R = TypeVar("R", bound=Struct)
-T = TypeVar("T")
 
 logger = logging.getLogger("cortex.integrations")
 
@@ -50,7 +48,7 @@ class AdapterConnection:
                 "use the async methods, or open the memory with `cortex.open`, which supports both",
             )
 
-    def run(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
+    def run[T](self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
         self.require_blocking()
         try:
             work(*arguments).send(None)
@@ -58,7 +56,7 @@ class AdapterConnection:
             return cast("T", finished.value)
         raise AssertionError("a blocking call never suspends")
 
-    async def run_async(self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
+    async def run_async[T](self, work: Callable[..., Coroutine[Any, Any, T]], *arguments: Any) -> T:
         if isinstance(self._memory, Cortex):
             return await work(*arguments)
         return await asyncio.to_thread(self.run, work, *arguments)
@@ -76,7 +74,7 @@ class AdapterConnection:
             return False
         return True
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         """Run a request. Use this only in work that `run` or `run_async` started."""
         try:
             if isinstance(self._memory, Cortex):

@@ -1,7 +1,6 @@
 """Requests for a namespace's items. For a server that lacks those operations, this reads all facts with its tag."""
 
 from datetime import UTC, datetime
-from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -13,8 +12,6 @@ from cortex.memory.model import Fact
 from cortex.ops.facts.items import ItemPage, build_ranked_page
 from cortex.ops.operation import Request
 from cortex.requests import ListFacts, ListItemNamespaces, SearchItems
-
-R = TypeVar("R", bound=Struct)
 
 
 async def rank_items(connection: AdapterConnection, request: SearchItems) -> ItemPage:
@@ -48,7 +45,7 @@ async def list_namespaces(connection: AdapterConnection, scope: ItemScope, limit
     return list({meta.namespace for meta in metas if meta})
 
 
-async def _call_if_supported(connection: AdapterConnection, request: Request[R]) -> R | None:
+async def _call_if_supported[R: Struct](connection: AdapterConnection, request: Request[R]) -> R | None:
     try:
         return await connection.call(request)
     except Unavailable as error:

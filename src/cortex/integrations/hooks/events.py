@@ -5,7 +5,7 @@ import time
 from collections.abc import Mapping
 from contextvars import ContextVar
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 import msgspec
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 # - turn: save the session, but not after every turn
 # - edit: runs after a tool
 # - shell: runs before a shell command
-HookAction: TypeAlias = Literal["recall", "subagent", "prompt", "save", "compact", "turn", "edit", "shell"]
+HookAction = Literal["recall", "subagent", "prompt", "save", "compact", "turn", "edit", "shell"]
 
 # The event names are in lowercase, since clients that run each other's hooks capitalize them differently.
 _ACTIONS: Mapping[str, HookAction] = {

@@ -52,7 +52,7 @@ def write_lines(found: HookFacts, unseen: list[Fact], prompt: str, max_tokens: i
     return briefing
 
 
-def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> "FactPassage | None":
+def _find_passage(found: HookFacts, prompt: str, fact: Fact) -> FactPassage | None:
     from cortex.memory.facts import shortening  # only long facts need it
 
     matched = found.passages.get(fact.id, fact.content[: limits.SNIPPET_CHARS_MAX])

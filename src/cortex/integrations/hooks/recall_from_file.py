@@ -53,7 +53,7 @@ _TABLES_OF_SYNC = (
 class HookFiles:
     """The shared and private databases of a memory. Each is opened on first use and read in one snapshot."""
 
-    def __init__(self, settings: Settings, lost: "PrivateRecord | None" = None) -> None:
+    def __init__(self, settings: Settings, lost: PrivateRecord | None = None) -> None:
         """`lost` is the record of a private database that is damaged, and is therefore left out."""
         self.settings = settings
         self._lost = lost
@@ -145,7 +145,7 @@ class HookFiles:
             return keep_readable(list_included(tx, project), TOLD.reach, self.settings)
 
     def select_facts(
-        self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: "PromptSearches | None" = None
+        self, query: HookQuery, remote: HookFacts = NO_FACTS, searches: PromptSearches | None = None
     ) -> HookFacts:
         """Select facts from the databases and from a server's result. Raises quickly if a database is locked."""
         if (remote.facts or remote.named) and self.keeps_user():

@@ -4,7 +4,6 @@ It sends one small request itself, because importing the usual REST client takes
 """
 
 import time
-from typing import TypeVar
 
 import msgspec
 from msgspec import structs
@@ -31,8 +30,6 @@ LOCAL_NODE_SECONDS = 1.0
 ANCHORED_SECONDS = 0.4
 # The wait for a server ends with this part of the hook's time. The rest is for the private facts and the reply.
 _WAITING_SHARE = 0.75
-
-T = TypeVar("T")
 
 
 def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
@@ -126,7 +123,7 @@ def _is_optional(settings: Settings, body: object) -> bool:
     return isinstance(body, _ReviewQuery)
 
 
-def _post(settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, kind: type[T]) -> T:
+def _post[T](settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, kind: type[T]) -> T:
     if local is not None:
         response = _send(settings, local, project, route, body, LOCAL_NODE_SECONDS)
         return _read_response(settings, local.url, route, response, kind)
@@ -209,7 +206,7 @@ def _describe_hook(project: str) -> dict[str, str]:
     return {HOOK: f"{event.host} {name_hook_session(event.session, event.host, project)}"}
 
 
-def _read_response(
+def _read_response[T](
     settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure, kind: type[T]
 ) -> T:
     host = str(http_post.parse_host(url))

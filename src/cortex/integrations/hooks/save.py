@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import structs, to_builtins
 
@@ -67,7 +67,7 @@ from cortex.settings.embedder_consent import restrict_embedder
 
 CATCH_UP_MS = 3_000
 
-_Memory: TypeAlias = App | Client
+type _Memory = App | Client
 
 _SUBJECTS: Mapping[type, str] = {
     QueuedRule: "a rule from a prompt",

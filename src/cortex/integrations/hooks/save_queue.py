@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec import Struct
@@ -115,7 +115,7 @@ class QueuedFolders(Struct, frozen=True, kw_only=True):
     flags: dict[str, str]
 
 
-QueueEntry: TypeAlias = QueuedSession | QueuedConversation | QueuedStart | QueuedRule | QueuedCandidate | QueuedFolders
+type QueueEntry = QueuedSession | QueuedConversation | QueuedStart | QueuedRule | QueuedCandidate | QueuedFolders
 
 
 def enqueue_rules(home: Path, rules: list[QueuedRule]) -> None:
@@ -148,7 +148,7 @@ def enqueue_again(home: Path, session: QueuedSession) -> None:
         _write(home, name, session)
 
 
-def describe_session(entry: "RecentSession", *, is_abandoned: bool) -> QueuedSession:
+def describe_session(entry: RecentSession, *, is_abandoned: bool) -> QueuedSession:
     return QueuedSession(
         host=entry.host,
         session=entry.session,

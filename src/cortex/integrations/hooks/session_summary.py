@@ -80,7 +80,7 @@ class SessionSummary(Struct, frozen=True):
     changes: list[TurnChanges] = []
     had_private_text: bool = False
 
-    def remove_prompts(self) -> "SessionSummary":
+    def remove_prompts(self) -> SessionSummary:
         content = kept_sessions.remove_prompt_text(self.content)
         return structs.replace(self, content=content, asked=[], turn_prompts=[])
 

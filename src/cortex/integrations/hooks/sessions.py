@@ -132,7 +132,7 @@ def mark_shown(state: Session, checksums: list[int]) -> bool:
     return bool(unseen)
 
 
-def mark_received(state: Session, facts: "Iterable[FactRef]", *, is_own: bool = False) -> None:
+def mark_received(state: Session, facts: Iterable[FactRef], *, is_own: bool = False) -> None:
     """Watch facts for changes. An earlier revision stays on the list until the session is told that it changed."""
     for fact in facts:
         if fact.project:  # some references name no revision

@@ -26,7 +26,7 @@ def find_main_root(folder: Path) -> Path:
     return folder if checkout is None else checkout.root
 
 
-def find_followed(settings: Settings, folder: Path) -> "FollowedSource | None":
+def find_followed(settings: Settings, folder: Path) -> FollowedSource | None:
     from cortex.importers.following import sources  # most repositories have no team files
     from cortex.integrations.hooks import events
 

@@ -50,7 +50,7 @@ def hand_over(event: Event, config: Settings) -> list[str]:
     return [text]
 
 
-def _list_others(event: Event, config: Settings, project: str) -> "list[SessionState]":
+def _list_others(event: Event, config: Settings, project: str) -> list[SessionState]:
     from cortex.ingest.sessions import unfinished  # the prompt hook rarely needs it
 
     states = unfinished.list_states(config, project, event.folder)

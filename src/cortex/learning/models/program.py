@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, NamedTuple, TypeVar
+from typing import IO, NamedTuple
 
 import msgspec
 
@@ -24,8 +24,6 @@ from cortex.errors import CortexError, Unavailable
 from cortex.learning.models import failures, supervisor
 from cortex.learning.models.providers import ClientProvider
 from cortex.settings.project_detection import find_repository_root, find_user_home, list_worktrees, resolve_path
-
-T = TypeVar("T")
 
 SYSTEM_PROMPT = "Reply with one JSON object. You have no tools. Keep Unicode escapes unchanged when you quote."
 OTHER_MODEL_HINT = "choose another client or a URL with --via"
@@ -44,7 +42,7 @@ class ClientOutput(NamedTuple):
     stdout: bytes
     stderr: bytes
 
-    def parse_events(self, kind: type[T]) -> Iterator[T]:
+    def parse_events[T](self, kind: type[T]) -> Iterator[T]:
         """Yield the lines of stdout that have this form. Clients and their wrapper scripts print others too."""
         for line in self.stdout.splitlines():
             with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):

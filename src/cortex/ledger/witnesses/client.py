@@ -164,9 +164,7 @@ def _submit_over_http(target: WitnessTarget, note: str, head: Checkpoint, proof_
     )
 
 
-def _post_checkpoint(
-    target: WitnessTarget, note: str, head: Checkpoint, old: int, proof_from: ProofFrom
-) -> "HttpReply":
+def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: int, proof_from: ProofFrom) -> HttpReply:
     from cortex.base.system import http_post  # every agent session imports this module, and few have a witness
 
     proof = proof_from(old) if 0 < old < head.size else []
@@ -183,7 +181,7 @@ def _post_checkpoint(
     return response
 
 
-def _make_request_error(host: str | None, failure: "HttpFailure") -> Unavailable:
+def _make_request_error(host: str | None, failure: HttpFailure) -> Unavailable:
     match failure.kind:
         case "large":
             return Unavailable(f"{host} returned more than {WITNESS_ANSWER_BYTES_MAX} bytes", _URL_HINT)
@@ -230,7 +228,7 @@ def _extract_cosignatures(target: WitnessTarget, note: str, body: bytes) -> tupl
     return tuple(own)
 
 
-def _make_refusal_error(target: WitnessTarget, response: "HttpReply", old: int, size: int) -> Conflict | Unavailable:
+def _make_refusal_error(target: WitnessTarget, response: HttpReply, old: int, size: int) -> Conflict | Unavailable:
     if response.status == HTTPStatus.UNPROCESSABLE_ENTITY and old:
         return (
             _make_split_view_error(target, size)

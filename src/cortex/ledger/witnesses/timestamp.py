@@ -91,7 +91,7 @@ def _import_extra(name: str) -> Any:
         raise Unavailable("timestamps need the package rfc3161-client", INSTALL_HINT) from None
 
 
-def _build_query(note: bytes) -> "TimeStampRequest":
+def _build_query(note: bytes) -> TimeStampRequest:
     if not note:
         raise Invalid("the note is empty", "pass the text of a checkpoint")
     library = _import_extra("rfc3161_client")
@@ -100,7 +100,7 @@ def _build_query(note: bytes) -> "TimeStampRequest":
     return built
 
 
-def _decode_response(token: bytes) -> "TimeStampResponse":
+def _decode_response(token: bytes) -> TimeStampResponse:
     """Decode a granted response. Raises Corrupt if it is a rejection, malformed or too large."""
     if len(token) > TIMESTAMP_BYTES_MAX:
         raise Corrupt(
@@ -135,7 +135,7 @@ def _mark_granted(token: bytes) -> bytes:
     return token[:at] + bytes([_GRANTED]) + token[at + 1 :]
 
 
-def _check_imprint(response: "TimeStampResponse", note: bytes) -> None:
+def _check_imprint(response: TimeStampResponse, note: bytes) -> None:
     try:
         imprint = response.tst_info.message_imprint
         kind = imprint.hash_algorithm.dotted_string
@@ -152,7 +152,7 @@ def _check_imprint(response: "TimeStampResponse", note: bytes) -> None:
         raise Corrupt("the timestamp belongs to another note", "pass the note that it was requested for")
 
 
-def _find_signer(response: "TimeStampResponse") -> "Certificate":
+def _find_signer(response: TimeStampResponse) -> Certificate:
     """Return the only certificate in the response that matches its signature.
 
     If two had the same issuer and serial number, the signature could be checked with one and the name read from the
@@ -175,7 +175,7 @@ def _find_signer(response: "TimeStampResponse") -> "Certificate":
     return matching[0]
 
 
-def _load_roots(pem: bytes) -> "list[Certificate]":
+def _load_roots(pem: bytes) -> list[Certificate]:
     max_bytes = limits.TIMESTAMP_ROOTS_BYTES_MAX
     if len(pem) > max_bytes:
         raise Invalid(

@@ -4,7 +4,6 @@ A model with a shell could run any command that a response names, and so could v
 """
 
 import re
-from typing import TypeVar
 
 from msgspec import Struct, structs
 
@@ -16,8 +15,6 @@ from cortex.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.settings import Settings
 from cortex.votes import standing
-
-_V = TypeVar("_V", CountedVote, ShownVote)
 
 # The commands that need the admin key.
 _COMMANDS = re.compile(r"`cortex (?:agent|admin|resolve|vote-ledger (?:init|policy|confirm-clock|accept))\b")
@@ -37,7 +34,7 @@ def redact_response(result: Struct) -> Struct:
             return result
 
 
-def _redact_vote(vote: _V) -> _V:
+def _redact_vote[V: (CountedVote, ShownVote)](vote: V) -> V:
     if vote.why_zero is None:
         return vote
     return structs.replace(vote, why_zero=vote.why_zero.replace(standing.VOUCHING, "a person can vouch for it"))

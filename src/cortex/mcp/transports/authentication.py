@@ -53,7 +53,7 @@ class IncomingMessage:
         self,
         headers: Mapping[str, str],
         key: str | None = None,
-        open_session: Callable[["IncomingMessage"], ClientSession] | None = None,
+        open_session: Callable[[IncomingMessage], ClientSession] | None = None,
     ) -> None:
         self.headers = headers
         self.key = key
@@ -80,7 +80,7 @@ class IncomingMessage:
         if "session" in vars(self):
             self.session.close()
 
-    def join_session(self, conversation: "IncomingMessage") -> "IncomingMessage":
+    def join_session(self, conversation: IncomingMessage) -> IncomingMessage:
         """Return this message as part of a session, which from now on uses this message's access token."""
         if self.renewable is not None:
             conversation.session.grant = self.renewable
@@ -253,7 +253,7 @@ class OpenConnections:
 
     def begin(
         self, incoming: IncomingMessage, end: Callable[[], None], *, idle_seconds: float | None = None
-    ) -> "OpenConnection":
+    ) -> OpenConnection:
         """Register a connection. `end` disconnects its client. Raises Unavailable if there are too many."""
         if self._is_closed:
             # Disconnected clients reconnect at once, which would keep the server from stopping.
@@ -312,7 +312,7 @@ class OpenConnection:
         incoming: IncomingMessage,
         end: Callable[[], None],
         idle_seconds: float | None,
-        registry: dict[object, "OpenConnection"],
+        registry: dict[object, OpenConnection],
     ) -> None:
         self.incoming = incoming
         self.end = end

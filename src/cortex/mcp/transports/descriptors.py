@@ -122,7 +122,7 @@ class FdWriter:
             else:
                 written.add_done_callback(self._on_finished)
 
-    def _on_finished(self, written: "asyncio.Future[None]") -> None:
+    def _on_finished(self, written: asyncio.Future[None]) -> None:
         """Account for a finished write whose caller was cancelled."""
         self._pending_writes -= 1
         written.exception()

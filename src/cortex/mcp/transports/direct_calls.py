@@ -8,7 +8,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from functools import partial
 from itertools import count
-from typing import Annotated, Any, Literal, NamedTuple, TypeAlias
+from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 from msgspec import UNSET, Meta, Struct, UnsetType
@@ -34,7 +34,7 @@ logger = logging.getLogger("cortex.mcp.calls")
 
 _catalog = ToolCatalog()
 
-CallId: TypeAlias = int | str
+type CallId = int | str
 
 
 class _Root(Struct):

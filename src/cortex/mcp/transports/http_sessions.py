@@ -8,7 +8,7 @@ import asyncio
 import secrets
 from collections.abc import Coroutine, Iterator, Mapping
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any
 
 import anyio
 from mcp.server.lowlevel import Server
@@ -37,7 +37,7 @@ VERSION = "mcp-protocol-version"
 # Clients of this version expect an event with an id and no data. Older clients would try to parse it.
 _EMPTY_EVENTS_VERSION = "2025-11-25"
 
-Sent: TypeAlias = JSONRPCMessage | MessageBatch | ToolCall
+type Sent = JSONRPCMessage | MessageBatch | ToolCall
 
 
 class HttpSession:

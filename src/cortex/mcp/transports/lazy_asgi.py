@@ -31,7 +31,7 @@ class Mcp:
         if self._loading is not None:
             await (await self._loading).close()
 
-    async def _load(self) -> "McpHttpApp":
+    async def _load(self) -> McpHttpApp:
         # Import in a thread, so that other requests are served meanwhile.
         await asyncio.to_thread(lambda: importlib.import_module("cortex.mcp.transports.build"))
         from cortex.mcp.transports.build import build_http_app

@@ -134,7 +134,7 @@ class Transport:
         else:
             await sdk.feed(line)
 
-    async def _start_sdk(self) -> "SdkSession":
+    async def _start_sdk(self) -> SdkSession:
         from cortex.mcp.transports.stdio_sdk import SdkSession  # most sessions never need the SDK
 
         gc.freeze()

@@ -75,7 +75,7 @@ class HandedOverLines:
     """
 
     def __init__(
-        self, replay: list[bytes], incoming: "queue.SimpleQueue[bytes | None]", gone: threading.Event, *, answered: bool
+        self, replay: list[bytes], incoming: queue.SimpleQueue[bytes | None], gone: threading.Event, *, answered: bool
     ) -> None:
         self.answered = answered
         self._gone = gone

@@ -1,13 +1,13 @@
 """The events of the activity record. They hold ids, counts and times, but no prompts, queries or fact text."""
 
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, Protocol
 
 from msgspec import Struct
 
 from cortex.base import ids
 from cortex.memory.gate.labels import has_state
 
-EventKind: TypeAlias = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
+EventKind = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
 # The name under which the new texts of a notice in a tool's result are recorded.
 CORRECTION_TOOL = "correction"

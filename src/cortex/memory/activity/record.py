@@ -9,7 +9,6 @@ import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeAlias
 
 import msgspec
 from msgspec import structs
@@ -46,7 +45,7 @@ _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | files.BINARY
 _encode = msgspec.json.Encoder().encode
 _decode = msgspec.json.Decoder(RecordedEvent).decode
 
-_Change: TypeAlias = Callable[[RecordedEvent], RecordedEvent | None]
+type _Change = Callable[[RecordedEvent], RecordedEvent | None]
 
 
 class ActivityRecord:
@@ -64,13 +63,13 @@ class ActivityRecord:
         self._prefix = f"{folder}{os.sep}"
 
     @classmethod
-    def locate(cls, settings: Settings) -> "ActivityRecord":
+    def locate(cls, settings: Settings) -> ActivityRecord:
         """Return the record of the configured database. Each remote server has a separate record."""
         node = "" if settings.url is None else f"-{_hash_text(settings.url.rstrip('/'))}"
         return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
 
     @classmethod
-    def locate_sent(cls, settings: Settings) -> "ActivityRecord":
+    def locate_sent(cls, settings: Settings) -> ActivityRecord:
         """Return the record of the facts that a server of the configured database sent to its clients."""
         return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}-sent"), SENT_BYTES_MAX)
 

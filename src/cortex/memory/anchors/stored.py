@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Annotated, Any, TypeAlias, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta, structs
@@ -19,8 +19,7 @@ from cortex.memory.model import Fact
 from cortex.memory.recall import fading, ranks
 from cortex.memory.updates.reading import Source
 
-F = TypeVar("F", bound=Fact)
-AnchorStates: TypeAlias = Mapping[AnchorRecord, Anchor]
+type AnchorStates = Mapping[AnchorRecord, Anchor]
 
 META_KEY = "cortex.anchors"
 
@@ -70,7 +69,7 @@ def _read_checkable(fact: Fact) -> list[AnchorRecord]:
     return [] if ranks.is_included(fact) else read_records(fact.meta)
 
 
-def attach_states(fact: F, states: AnchorStates) -> F:
+def attach_states[F: Fact](fact: F, states: AnchorStates) -> F:
     """Return the fact with `anchors` filled in. Leave `meta` unchanged, since voters compute the digest from it."""
     if not (records := _read_checkable(fact)):
         return fact

@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import TypeVar
 
 from cortex.base.queue_pace import QueuePace
 from cortex.base.system import forks
@@ -15,8 +14,6 @@ from cortex.errors import Unavailable
 
 APART_MAX = 16
 APART_WAIT_SECONDS = 60
-
-T = TypeVar("T")
 
 
 class _Slots:
@@ -89,13 +86,13 @@ def _submit(work: Callable[[], None]) -> None:
     inbox.put(work)
 
 
-def _serve(inbox: "SimpleQueue[Callable[[], None]]") -> None:
+def _serve(inbox: SimpleQueue[Callable[[], None]]) -> None:
     while True:
         inbox.get()()
         _idle.append(inbox)
 
 
-async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) -> T:
+async def call_with_timeout[T](run: Callable[[], T], seconds: float | None = None) -> T:
     """Call `run` in a daemon thread. Raises Unavailable after `seconds`, or if all threads stay busy.
 
     The event loop's executor is not used, because its threads would block process exit.
@@ -111,7 +108,7 @@ async def call_with_timeout(run: Callable[[], T], seconds: float | None = None) 
         raise Unavailable(f"the embedder did not answer within {seconds:g} s", "see docs/concepts/search.md") from None
 
 
-def call_in_daemon_thread(run: Callable[[], T], when_done: Callable[[], None] = lambda: None) -> "asyncio.Future[T]":
+def call_in_daemon_thread[T](run: Callable[[], T], when_done: Callable[[], None] = lambda: None) -> asyncio.Future[T]:
     """Start `run` at once. The caller must limit the number of calls, and the time that each takes."""
     future: Future[T] = Future()
     # Copy the context, so that the thread's logs and traces are attributed to the request.

@@ -68,7 +68,7 @@ def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: C
     return result
 
 
-def _quantise(vectors: dict[str, "Vectors"]) -> dict[str, tuple[float, bytes]]:
+def _quantise(vectors: dict[str, Vectors]) -> dict[str, tuple[float, bytes]]:
     if not vectors:
         return {}
     import numpy as np  # slow to import

@@ -28,7 +28,7 @@ _REUSE_WAIT_SECONDS = 0.5
 class EmbedderHandle:
     """One embedder shared by all threads. The `embedder` argument overrides the one in the settings."""
 
-    def __init__(self, settings: Settings, embedder: "Embedder | None" = None) -> None:
+    def __init__(self, settings: Settings, embedder: Embedder | None = None) -> None:
         self._settings = settings
         self._embedder = embedder
         self._in_process = embedder is not None or settings.embedder_kind == "local"
@@ -74,7 +74,7 @@ class EmbedderHandle:
         return not self._in_process and self._settings.embedder_kind == "http"
 
     @property
-    def local_model(self) -> "Embedder | None":
+    def local_model(self) -> Embedder | None:
         """Cortex's own model, if this process has loaded it."""
         return self._embedder if getattr(self._embedder, "is_local_model", False) else None
 
@@ -86,14 +86,14 @@ class EmbedderHandle:
     def dimension(self) -> int | None:
         return self._dimension
 
-    def embed_texts(self, texts: Sequence[str]) -> "Vectors":
+    def embed_texts(self, texts: Sequence[str]) -> Vectors:
         """Embed the texts as they are, in one blocking call. Raises a CortexError if that fails."""
         with self._pause_on_failure():
             return self._call_embedder(texts)
 
     def embed_documents(
         self, texts: Sequence[str], stopped: Callable[[], bool] = lambda: False
-    ) -> Iterator[tuple[str, "Vectors | CortexError"]]:
+    ) -> Iterator[tuple[str, Vectors | CortexError]]:
         """Yield each text with its vector, or with the error that refused it. Raises if the embedder is at fault."""
         cached = self._find_cached(texts)
         yield from cached.items()
@@ -102,12 +102,12 @@ class EmbedderHandle:
                 yield from self._batches.embed_each(missing, stopped)
 
     @cached_property
-    def _batches(self) -> "BatchEmbedder[Vectors]":
+    def _batches(self) -> BatchEmbedder[Vectors]:
         from cortex.retrieval.embed.batches import BatchEmbedder  # most commands embed no documents
 
         return BatchEmbedder(self._call_embedder, self.prefixes.document)
 
-    def _find_cached(self, texts: Sequence[str]) -> dict[str, "Vectors"]:
+    def _find_cached(self, texts: Sequence[str]) -> dict[str, Vectors]:
         """Return the query vectors that can serve for these documents. A newly stored fact's text has one."""
         if self.prefixes.query != self.prefixes.document:
             return {}
@@ -126,7 +126,7 @@ class EmbedderHandle:
             self._pause(error)
             raise
 
-    def _call_embedder(self, texts: Sequence[str]) -> "Vectors":
+    def _call_embedder(self, texts: Sequence[str]) -> Vectors:
         # A child would inherit a half-loaded model, or the locks that the model holds.
         with forks.GATE.delay_fork() if self._in_process else nullcontext():
             embedder = self._open_embedder()
@@ -175,7 +175,7 @@ class EmbedderHandle:
         """Return a query's vector, or None if it is not cached."""
         return self._queries.get(text)
 
-    async def embed_in_thread(self, texts: Sequence[str]) -> "Vectors":
+    async def embed_in_thread(self, texts: Sequence[str]) -> Vectors:
         try:
             return await call_with_timeout(lambda: self.embed_texts(texts), self._settings.embedder_timeout_ms / 1000)
         except Unavailable as error:
@@ -214,7 +214,7 @@ class EmbedderHandle:
         with self._queries_lock:
             self._queries.clear()
 
-    def _open_embedder(self) -> "Embedder":
+    def _open_embedder(self) -> Embedder:
         with self._open_lock:
             if self._embedder is None:
                 self._embedder = choose.open_embedder(self._settings)
@@ -222,7 +222,7 @@ class EmbedderHandle:
             return self._embedder
 
 
-def _check_name(embedder: "Embedder") -> str:
+def _check_name(embedder: Embedder) -> str:
     from cortex.retrieval.embed.embedder import check_name  # it loads NumPy
 
     return check_name(embedder)

@@ -24,7 +24,7 @@ class HnswBuilder:
     def __init__(
         self,
         database: Database,
-        index: Callable[[], "VectorIndex"],
+        index: Callable[[], VectorIndex],
         vectors_min: int,
         on_error: Callable[[Exception], None],
     ) -> None:

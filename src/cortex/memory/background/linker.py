@@ -48,7 +48,7 @@ class LinkMethod(NamedTuple):
 class Linker:
     """The linker of one database. The private database's linker also links to facts in the `shared` database."""
 
-    def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], "VectorIndex"]) -> None:
+    def __init__(self, database: Database, embedder: EmbedderHandle, open_index: Callable[[], VectorIndex]) -> None:
         self.database = database
         self._embedder = embedder
         self._open_index = open_index
@@ -198,7 +198,7 @@ class Linker:
     def open_reader(self, tx: Tx, file: int, model: str) -> Any:
         from cortex.memory.updates.neighbours import FileReader
 
-        def open_index() -> "VectorIndex":
+        def open_index() -> VectorIndex:
             if model == self._embedder.name:
                 return self._open_index()
             from cortex.retrieval.index.vector_index import VectorIndex  # it loads NumPy

@@ -128,7 +128,7 @@ class SemanticIndex:
         if self._background and self._database.writable:
             self._wake_threads()
 
-    def link_across(self, shared: "SemanticIndex") -> None:
+    def link_across(self, shared: SemanticIndex) -> None:
         """Make the private database's index also link its facts to facts in the shared database."""
         self._shared, self.linker.shared, shared.private = shared, shared.linker, self
         self.links_before_reads = shared.links_before_reads
@@ -388,7 +388,7 @@ class SemanticIndex:
         if await self.linker.has_work(large=False):
             await self.linker.link_provisionally(max(1, commits))
 
-    def _open_index(self) -> "VectorIndex":
+    def _open_index(self) -> VectorIndex:
         with self._index_lock:
             name = self.embedder.name
             assert name is not None, "a working embedder has a name"

@@ -1,7 +1,7 @@
 """Episodes and patterns. Both are facts, with their data in `meta.episode` or `meta.pattern`."""
 
 import re
-from typing import Annotated, Any, Literal, TypeAlias, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta, Struct
@@ -12,16 +12,14 @@ from cortex.memory.gate.labels import list_doubts
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions
 
-D = TypeVar("D", bound=Struct)
-
 EPISODE = "episode"
 PATTERN = "pattern"
 EPISODE_UNITS_MAX = 100
 _NAMED_UNITS_MAX = 8
 
-EpisodeOutcome: TypeAlias = Literal["success", "partial", "failure", "unknown"]
+EpisodeOutcome = Literal["success", "partial", "failure", "unknown"]
 # An outcome is "assumed" if it was neither stated nor tested, for example after a merge without a check.
-OutcomeBasis: TypeAlias = Literal["stated", "tested", "assumed"]
+OutcomeBasis = Literal["stated", "tested", "assumed"]
 _Count = Annotated[int, Meta(ge=0, le=1_000_000)]
 
 
@@ -90,7 +88,7 @@ def format_units(units: list[str]) -> str:
     return ", ".join(units[:_NAMED_UNITS_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
-def read_data(fact: Fact, kind: type[D], **more: Any) -> D | None:
+def read_data[D: Struct](fact: Fact, kind: type[D], **more: Any) -> D | None:
     data = (fact.meta or {}).get(fact.type)
     try:
         return msgspec.convert(data | more, kind) if isinstance(data, dict) else None

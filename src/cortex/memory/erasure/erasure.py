@@ -103,7 +103,7 @@ def scan(path: Path, wanted: Iterable[Sample]) -> tuple[Sample, ...]:
     return tuple(hit)
 
 
-def _read_chunks(file: Path) -> Generator[bytes, None, None]:
+def _read_chunks(file: Path) -> Generator[bytes]:
     """Read a file through SQLite, which keeps the descriptor open while the process has locks on the file.
 
     Opening and closing the file directly would drop all those locks (sqlite.org/howtocorrupt.html, 2.2).

@@ -60,7 +60,7 @@ class ForgottenText:
         self._first_words = {words[0] for words in self._distinctive}
         self._filter = text_lines.PhraseFilter(self._distinctive | self._short_texts)
 
-    def select_parts(self, is_selected: Callable[[FilePart], bool]) -> "ForgottenText":
+    def select_parts(self, is_selected: Callable[[FilePart], bool]) -> ForgottenText:
         selected = set(filter(is_selected, self._parts))
         return self if selected == self._parts else ForgottenText(selected)
 

@@ -73,7 +73,7 @@ _OWNER = (
 )
 
 
-def hash_forgotten(tx: Tx, key: "NodeKey", fact_ids: Iterable[str], *, with_proposals: bool = False) -> None:
+def hash_forgotten(tx: Tx, key: NodeKey, fact_ids: Iterable[str], *, with_proposals: bool = False) -> None:
     """Store hashes for facts that are about to be erased, except those that were clearly not imported.
 
     Only a maintainer may pass `with_proposals`. Otherwise anyone could keep a line from being published, by proposing
@@ -121,7 +121,7 @@ def hash_message(secret: bytes, identity: bytes) -> bytes:
     return _MESSAGE + hash_words(secret, _MESSAGE, [identity.decode()])
 
 
-def hash_shared_entries(tx: Tx, key: "NodeKey", entries: Iterable[tuple[str, RevisionContent]]) -> None:
+def hash_shared_entries(tx: Tx, key: NodeKey, entries: Iterable[tuple[str, RevisionContent]]) -> None:
     """Record where the entries of shared private facts are now. A moved entry has no fact that says so."""
     if secret := file_parts.derive_secret(key):
         for private_id, new in entries:

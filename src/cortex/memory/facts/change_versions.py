@@ -1,7 +1,7 @@
 """Version stamps for the query cache. Two results with equal versions were read from the same content."""
 
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 import msgspec
 
@@ -14,7 +14,7 @@ FEW_PROJECTS_MAX = 32
 
 # Holds the cache secret, the epoch, the size and head of the vote ledger, and one version per project. Forgetting
 # replaces the secret.
-Versions: TypeAlias = tuple[Any, ...]
+type Versions = tuple[Any, ...]
 _VOTES = slice(2, 4)
 
 _READ = (
@@ -81,7 +81,7 @@ def has_only_grown(before: Versions, current: Versions) -> bool:
     start = _VOTES.stop
     if len(before) != len(current) or before[:start] != current[:start]:
         return False
-    return all(map(_has_only_grown, before[start:], current[start:]))
+    return all(map(_has_only_grown, before[start:], current[start:], strict=False))
 
 
 def _has_only_grown(before: Any, current: Any) -> bool:

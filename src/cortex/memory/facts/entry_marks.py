@@ -22,7 +22,7 @@ def is_marked(tx: Tx, mark: str, fact_id: str) -> bool:
     return tx.execute(query, (fact_id,)).fetchall() == [(1,)]
 
 
-def set_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, *, is_set: bool = True) -> None:
+def set_mark(tx: Tx, log: LogAppender, mark: str, fact_id: str, project: str, *, is_set: bool = True) -> None:
     if bool(marks.read_mark(tx, log, mark, fact_id)) != is_set and marks.can_mark(tx, log.actor):
         marks.write_mark(tx, log, mark, fact_id, project, int(is_set))
 
@@ -42,19 +42,19 @@ def read_arrivals(tx: Tx) -> dict[str, int]:
     return {fact_id: value for fact_id, value in values.items() if value > 1}
 
 
-def note_restated(tx: Tx, log: "LogAppender", fact: "Fact") -> None:
+def note_restated(tx: Tx, log: LogAppender, fact: Fact) -> None:
     """Record that a caller stored a duplicate of this fact. If it is from a file, it no longer ends with its entry."""
     is_section = file_parts.FilePart(fact.content, fact.key, fact.source, None, None, None).is_section
     if is_section or not {file_parts.META_KEY, "cortex.team", "memory_note"}.isdisjoint(fact.meta or ()):
         set_mark(tx, log, RESTATED, fact.id, fact.project)
 
 
-def pass_restated(tx: Tx, log: "LogAppender", earlier_id: str, later_id: str, project: str) -> None:
+def pass_restated(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
     if marks.read_mark(tx, log, RESTATED, earlier_id):
         set_mark(tx, log, RESTATED, later_id, project)
 
 
-def find_overruled(tx: Tx, fact_id: str) -> "Fact | None":
+def find_overruled(tx: Tx, fact_id: str) -> Fact | None:
     """Return the revision with a person's correction, if the fact's latest text came from a file that overruled it."""
     history = lookup.read_history(tx, fact_id)
     number = (history[-1].meta or {}).get(OVERRULES_KEY) if history else None

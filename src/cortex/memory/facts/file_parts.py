@@ -43,7 +43,7 @@ class FilePart(NamedTuple):
     seq: int | None
 
     @classmethod
-    def from_revision(cls, new: "RevisionContent") -> "FilePart":
+    def from_revision(cls, new: RevisionContent) -> FilePart:
         return cls(new.content, new.key, new.source, new.meta, new.thread, new.seq)
 
     @property
@@ -142,7 +142,7 @@ def _sign(secret: bytes, message: bytes) -> bytes:
     return hmac.digest(secret, message, "sha256")
 
 
-def derive_secret(key: "NodeKey") -> bytes | None:
+def derive_secret(key: NodeKey) -> bytes | None:
     if key.hash_secret is not None:
         return key.hash_secret
     return _sign(key.read_seed(""), b"cortex-import-marks/v1") if key.exists() else None
@@ -161,7 +161,7 @@ def hash_words(secret: bytes, kind: bytes, words: Iterable[str]) -> bytes:
     return hashlib.blake2b(text, key=secret, person=kind, digest_size=_HASH_BYTES).digest()
 
 
-def hide_digest(key: "NodeKey", digest: bytes) -> bytes:
+def hide_digest(key: NodeKey, digest: bytes) -> bytes:
     """Return the keyed hash under which a file's digest is stored. A plain digest could confirm a guessed file."""
     return _sign(key.read_seed(""), b"cortex-import-digest/v1" + digest)
 

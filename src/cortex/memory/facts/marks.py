@@ -41,12 +41,12 @@ def can_mark(tx: Tx, actor: str) -> bool:
     return not query_value(tx, f"SELECT {build_unvouched_sql(':actor')}", {"actor": actor})
 
 
-def write_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str, project: str, state: int) -> None:
+def write_mark(tx: Tx, log: LogAppender, mark: str, fact_id: str, project: str, state: int) -> None:
     """Set the value of a fact's mark. 0 removes the mark."""
     write_subject(tx, log, mark + fact_id[8:], fact_id, project, state)
 
 
-def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, project: str, state: int) -> None:
+def write_subject(tx: Tx, log: LogAppender, subject: str, fact_id: str, project: str, state: int) -> None:
     """Write a mark under an explicit subject. Some kinds of mark have several subjects per fact."""
     last = query_value(tx, "SELECT max(digest) FROM transactions WHERE subject = ?", (subject,))
     # Entries of the same transaction are not in the table yet.
@@ -58,7 +58,7 @@ def write_subject(tx: Tx, log: "LogAppender", subject: str, fact_id: str, projec
     log.add(ENTRY_KIND, subject=subject, project=project, digest=digest)
 
 
-def read_mark(tx: Tx, log: "LogAppender", mark: str, fact_id: str) -> int:
+def read_mark(tx: Tx, log: LogAppender, mark: str, fact_id: str) -> int:
     subject = mark + fact_id[8:]
     last = query_value(tx, _LATEST, (subject,))
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])

@@ -30,30 +30,30 @@ def list_pinned_rows(tx: Tx) -> list[int]:
     return [row_id for (row_id,) in rows if isinstance(row_id, int)]
 
 
-def is_pinned(tx: Tx, log: "LogAppender", fact_id: str) -> bool:
+def is_pinned(tx: Tx, log: LogAppender, fact_id: str) -> bool:
     return bool(marks.read_mark(tx, log, PIN, fact_id))
 
 
-def set_pinned(tx: Tx, log: "LogAppender", fact_id: str, project: str, *, pinned: bool) -> bool:
+def set_pinned(tx: Tx, log: LogAppender, fact_id: str, project: str, *, pinned: bool) -> bool:
     if is_pinned(tx, log, fact_id) == pinned:
         return False
     marks.write_mark(tx, log, PIN, fact_id, project, int(pinned))
     return True
 
 
-def add_pin(tx: Tx, log: "LogAppender", fact_id: str, project: str) -> None:
+def add_pin(tx: Tx, log: LogAppender, fact_id: str, project: str) -> None:
     """Pin a fact as part of another change. Does nothing if the author is unvouched."""
     if marks.can_mark(tx, log.actor):
         set_pinned(tx, log, fact_id, project, pinned=True)
 
 
-def pass_pin(tx: Tx, log: "LogAppender", old_id: str, new_id: str, project: str) -> None:
+def pass_pin(tx: Tx, log: LogAppender, old_id: str, new_id: str, project: str) -> None:
     """Pin the new fact if the fact that it replaces is pinned. The old fact keeps its pin, in case it is restored."""
     if is_pinned(tx, log, old_id):
         add_pin(tx, log, new_id, project)
 
 
-def pass_pin_by_key(tx: Tx, log: "LogAppender", new_id: str, project: str) -> None:
+def pass_pin_by_key(tx: Tx, log: LogAppender, new_id: str, project: str) -> None:
     if (previous := query_value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
         pass_pin(tx, log, str(previous), new_id, project)
 

@@ -117,7 +117,7 @@ def _has_text(state: dict[str, Any], content: str) -> bool:
     return compute_sum(normalize_text(content)) in state["sums"][:1]
 
 
-def write_link(tx: Tx, log: "LogAppender", fact_id: str, project: str, file_id: str, revision: int) -> None:
+def write_link(tx: Tx, log: LogAppender, fact_id: str, project: str, file_id: str, revision: int) -> None:
     """Record that a revision of a fact was written to a file."""
     marks.write_mark(tx, log, TEAM_LINK, fact_id, project, int(file_id, 16) << 16 | min(revision, _REVISION_MAX))
 
@@ -155,7 +155,7 @@ def name_entry(file_id: str) -> str:
     return f"{TEAM_FOLDER}/{file_id}.md"
 
 
-def write_version(log: "LogAppender", project: str, repository: str, version: bytes) -> None:
+def write_version(log: LogAppender, project: str, repository: str, version: bytes) -> None:
     log.add(ENTRY_KIND, subject=_name_version(repository), project=project, digest=version)
 
 
@@ -181,7 +181,7 @@ def is_from_commit(tx: Tx, log: int, idx: int) -> bool:
     return query_value(tx, query, (log, idx)) is not None
 
 
-def write_followed(log: "LogAppender", project: str, entry_id: str, micros: int, *, is_followed: bool) -> None:
+def write_followed(log: LogAppender, project: str, entry_id: str, micros: int, *, is_followed: bool) -> None:
     digest = bytes.fromhex(ids.to_hex(entry_id)) + micros.to_bytes(8) + is_followed.to_bytes(8)
     log.add(ENTRY_KIND, subject=FOLLOWED + entry_id[8:], project=project, digest=digest)
 
@@ -192,7 +192,7 @@ def read_followed(tx: Tx, project: str) -> dict[str, tuple[int, bool]]:
     return {marks.read_fact_id(digest): (int.from_bytes(digest[16:24]), any(digest[24:])) for digest in digests}
 
 
-def stop_followed(tx: Tx, log: "LogAppender", project: str) -> None:
+def stop_followed(tx: Tx, log: LogAppender, project: str) -> None:
     for entry_id, (micros, is_followed) in read_followed(tx, project).items():
         if is_followed:
             write_followed(log, project, entry_id, max(times.to_micros(log.ts), micros + 1), is_followed=False)

@@ -102,10 +102,10 @@ class FactSelection:
     accepts: Callable[[Fact], bool] | None = None
     is_listed: bool = False
 
-    def narrow(self, condition: str, **bindings: object) -> "FactSelection":
+    def narrow(self, condition: str, **bindings: object) -> FactSelection:
         return replace(self, condition=f"({condition}) AND {self.condition}", bindings=self.bindings | bindings)
 
-    def narrow_by_index(self, condition: str, **bindings: object) -> "FactSelection":
+    def narrow_by_index(self, condition: str, **bindings: object) -> FactSelection:
         return replace(self.narrow(condition, **bindings), indexed=f"({condition}) AND {self.indexed}")
 
     @property

@@ -78,44 +78,44 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     matches_person: bool = True
     source: str | None = None
     stale: Staleness | None = None
-    meta: "MetaFilter | None" = None
+    meta: MetaFilter | None = None
 
     @property
     def reach(self) -> ProjectAccess:
         return self.reader.reach
 
-    def change_reader(self, **changes: Any) -> "Filters":
+    def change_reader(self, **changes: Any) -> Filters:
         return structs.replace(self, reader=structs.replace(self.reader, **changes))
 
-    def withhold(self, *states: Withheld) -> "Filters":
+    def withhold(self, *states: Withheld) -> Filters:
         return self.change_reader(withheld=self.reader.withheld.union(states))
 
-    def admit_turns(self) -> "Filters":
+    def admit_turns(self) -> Filters:
         return structs.replace(self, reader=self.reader.admit_turns())
 
-    def read_at(self, known_at: str | None) -> "Filters":
+    def read_at(self, known_at: str | None) -> Filters:
         """Return the filters for a recorded time. Today's votes withhold nothing from a query of the past."""
         return self if known_at is None else self.ignore_votes()
 
-    def ignore_votes(self) -> "Filters":
+    def ignore_votes(self) -> Filters:
         return self.change_reader(withheld=self.reader.withheld - BY_VOTES)
 
-    def adapt_to(self, tx: Tx) -> "Filters":
+    def adapt_to(self, tx: Tx) -> Filters:
         """Return the filters for one snapshot of one database. Until then, they may withhold every pattern."""
         return structs.replace(self, reader=self.reader.adapt_to(tx, self.projects))
 
-    def include(self, names: tuple[str, ...]) -> "Filters":
+    def include(self, names: tuple[str, ...]) -> Filters:
         if not names:
             return self
         return structs.replace(self, projects=(*(self.projects or ()), *names), included=names)
 
-    def without_included(self) -> "Filters":
+    def without_included(self) -> Filters:
         if not self.included:
             return self
         names = tuple(name for name in self.projects or () if name not in self.included)
         return structs.replace(self, projects=names, included=())
 
-    def with_dates(self, since: str | None, until: str | None) -> "Filters":
+    def with_dates(self, since: str | None, until: str | None) -> Filters:
         return structs.replace(self, since=since and str(since), until=until and str(until))
 
     def to_sql(self) -> tuple[str, dict[str, Any]]:

@@ -6,7 +6,7 @@ asks for a state and never compares a text. Clients and servers of different rel
 
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, Protocol
 
 from msgspec import structs
 
@@ -14,15 +14,13 @@ from cortex.base import rule_scopes
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.memory.gate.states import WITHHELD, Withheld
-from cortex.memory.model import F, Fact
+from cortex.memory.model import Fact
 
-NotCurrent: TypeAlias = Literal["retired", "not yet valid", "ended", "superseded"]
-Assessed: TypeAlias = Literal["passing", "outdated", "partly outdated", "repeat"]
-Placed: TypeAlias = Literal["moved", "included", "overridden", "scoped", "widened", "unshared edit"]
-OutOfStep: TypeAlias = Literal["gone", "outdated file", "outdated copy", "differs from file", "not in clone"]
-State: TypeAlias = Literal[
-    Withheld, NotCurrent, Assessed, Placed, OutOfStep, "repeated", "forgotten", "server not verified"
-]
+type NotCurrent = Literal["retired", "not yet valid", "ended", "superseded"]
+type Assessed = Literal["passing", "outdated", "partly outdated", "repeat"]
+type Placed = Literal["moved", "included", "overridden", "scoped", "widened", "unshared edit"]
+type OutOfStep = Literal["gone", "outdated file", "outdated copy", "differs from file", "not in clone"]
+type State = Literal[Withheld, NotCurrent, Assessed, Placed, OutOfStep, "repeated", "forgotten", "server not verified"]
 
 # A label that ends with a space is followed by a detail. Disputes are in a fact's `verdict` instead.
 _LABELS: dict[State, str] = {
@@ -87,7 +85,7 @@ def find_scope(fact: Labelled) -> str:
     return next((caveat for caveat in fact.caveats if _find_state(caveat) in SCOPES), "")
 
 
-def add_state(fact: F, state: State, detail: str = "") -> F:
+def add_state[F: Fact](fact: F, state: State, detail: str = "") -> F:
     """Label a fact after its other labels, unless it has that label."""
     label = describe(state, detail)
     return fact if label in fact.caveats else structs.replace(fact, caveats=[*fact.caveats, label])
@@ -97,7 +95,7 @@ def omit_state(caveats: Iterable[str], state: State) -> list[str]:
     return [caveat for caveat in caveats if _find_state(caveat) != state]
 
 
-def label_included(fact: F, overriding_id: str | None = None) -> F:
+def label_included[F: Fact](fact: F, overriding_id: str | None = None) -> F:
     """Label a fact that is read through a project that includes it, and name that project's fact with the same key."""
     overridden = [describe("overridden", shorten_id(overriding_id))] if overriding_id else []
     return structs.replace(fact, caveats=[describe("included", format_label(fact.project)), *overridden, *fact.caveats])

@@ -50,7 +50,7 @@ class ProjectAccess:
     def _limits_names(self) -> bool:
         return self.patterns is not None or bool(self.prefix or self.hidden)
 
-    def hide(self, names: tuple[str, ...]) -> "ProjectAccess":
+    def hide(self, names: tuple[str, ...]) -> ProjectAccess:
         """Return this access with exactly these names hidden."""
         if names == self.hidden:
             return self

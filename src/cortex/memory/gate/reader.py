@@ -55,14 +55,14 @@ class Reader(Struct, frozen=True, kw_only=True):
         """Whether the database may have proposals that are withheld because they are another person's."""
         return self.is_reviewed_briefing and "another's proposal" not in self.traits.absent
 
-    def as_maintainer(self) -> "Reader":
+    def as_maintainer(self) -> Reader:
         """Return the same person as a maintainer, who gets every fact within their reach but the turns."""
         return make_reader("maintenance", self.person, self.reach)
 
-    def admit_turns(self) -> "Reader":
+    def admit_turns(self) -> Reader:
         return structs.replace(self, withheld=self.withheld - {"turn"})
 
-    def adapt_to(self, tx: Tx, names: tuple[str, ...] | None, only_pattern: str | None = None) -> "Reader":
+    def adapt_to(self, tx: Tx, names: tuple[str, ...] | None, only_pattern: str | None = None) -> Reader:
         """Return the reader for these projects in one snapshot. Preparing a condition takes longer than running it."""
         # A hook may meet a database of CORTEX 4, which lacks the tables.
         if self.withheld <= ALWAYS or not tx.table_exists("main", "vote_tally"):

@@ -1,7 +1,7 @@
 """The states of a fact, the purposes that each one is withheld from, and the SQL that withholds it."""
 
 from functools import lru_cache
-from typing import Literal, NamedTuple, TypeAlias, assert_never
+from typing import Literal, NamedTuple, assert_never
 
 from cortex.memory.facts.application_data import EDITED_AT, HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate import audience
@@ -15,10 +15,10 @@ from cortex.memory.sessions.turns import IS_NO_TURN
 # derived: the fact's text goes into something that has no place for its labels, such as a pattern or a graph's edge.
 # published: a subscriber copies the fact.
 # maintenance: the memory itself is listed, shown, exported, reviewed or repaired.
-Purpose: TypeAlias = Literal["told", "asked", "derived", "published", "maintenance"]
+Purpose = Literal["told", "asked", "derived", "published", "maintenance"]
 
 # The states that keep a fact from some readers.
-Withheld: TypeAlias = Literal[
+Withheld = Literal[
     "false",  # a person has resolved it as false
     "disputed",  # vouched agents have voted it down
     "unbriefed copy",  # a subscribed copy that its publisher's own agents are not briefed with

@@ -46,7 +46,7 @@ class RevisionEntities(NamedTuple):
 
     revision_id: int
     rev: str
-    extracted: "Extracted"
+    extracted: Extracted
 
 
 def derive(tx: Tx, revision_ids: Sequence[int]) -> None:
@@ -173,7 +173,7 @@ def _read_next_ids(tx: Tx, last: int) -> list[int]:
     return [row[0] for row in rows]
 
 
-def _insert(tx: Tx, results: "list[tuple[int, int, Extracted]]") -> None:
+def _insert(tx: Tx, results: list[tuple[int, int, Extracted]]) -> None:
     from cortex.memory.graph import name_patterns  # imported lazily: it loads slowly, and most commands only read
 
     wanted: dict[_Key, Mentioned] = {}
@@ -198,7 +198,7 @@ def _insert(tx: Tx, results: "list[tuple[int, int, Extracted]]") -> None:
 
 
 def _insert_edges(
-    tx: Tx, results: "list[tuple[int, int, Extracted]]", entities: list[list[int]], forms: dict[_Form, int]
+    tx: Tx, results: list[tuple[int, int, Extracted]], entities: list[list[int]], forms: dict[_Form, int]
 ) -> None:
     """Insert mentions, relations and links. `entities` holds the ids of the entities that each fact mentions."""
     mentions = []
@@ -217,11 +217,11 @@ def _insert_edges(
     _add_links(tx, together, related, sign=1)
 
 
-def _get_form(mention: "Mentioned") -> tuple[str, str, int]:
+def _get_form(mention: Mentioned) -> tuple[str, str, int]:
     return mention.name, mention.kind, int(mention.stated)
 
 
-def _upsert_entities(tx: Tx, wanted: "dict[_Key, Mentioned]") -> tuple[dict[_Key, int], set[int]]:
+def _upsert_entities(tx: Tx, wanted: dict[_Key, Mentioned]) -> tuple[dict[_Key, int], set[int]]:
     """Find or create the entities. Return their ids by project and key, and the set of ids that are new."""
     numbers: dict[_Key, int] = {}
     fresh: set[int] = set()

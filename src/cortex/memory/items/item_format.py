@@ -50,7 +50,7 @@ class ItemScope(Struct, frozen=True):
     namespace: str
 
     @classmethod
-    def from_labels(cls, prefix: str, namespace: Iterable[str]) -> "ItemScope":
+    def from_labels(cls, prefix: str, namespace: Iterable[str]) -> ItemScope:
         return cls(names.encode_path([prefix]), names.encode_path(namespace))
 
     @property

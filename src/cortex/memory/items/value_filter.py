@@ -45,7 +45,7 @@ def _compile_operator(name: str, operand: Any) -> Matcher:
 
 
 def _match_list(tests: list[Matcher], value: Any) -> bool:
-    return isinstance(value, list) and len(value) == len(tests) and all(map(operator.call, tests, value))
+    return isinstance(value, list) and len(value) == len(tests) and all(map(operator.call, tests, value, strict=False))
 
 
 def _compare(is_ordered: Callable[[Any, Any], bool], operand: Any, value: Any) -> bool:

@@ -21,7 +21,7 @@ def read_version(tx: Tx) -> tuple[object, ...]:
     return (query_value(tx, "SELECT commit_token FROM file_state"),) if has_learn_records(tx) else ()
 
 
-def open_records(sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> "RecordReader | None":
+def open_records(sources: Sequence[FactSource], view: TimeView, named: Mapping[str, Fact]) -> RecordReader | None:
     """Return a reader if there are records. They have no history, so they do not apply to a past `known_at`."""
     if view.known_at is not None or not has_learn_records(sources[-1].tx):
         return None

@@ -6,7 +6,7 @@ The same SQL runs on SQLite and PostgreSQL. Each statement is atomic and names o
 import math
 import secrets
 from collections.abc import Awaitable, Callable
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from cortex.base import times
 from cortex.db.database import Database
@@ -35,9 +35,9 @@ _DEBT_ID = f"CASE WHEN failures < 2 THEN {_TRIES} ELSE {_RETRIES} END"
 _DEBT_SECONDS_MAX = {_TRIES: 6 * _HOUR_SECONDS, _RETRIES: 2 * _HOUR_SECONDS}
 _WAIT_SECONDS_MAX = {_TRIES: 3 * _HOUR_SECONDS, _RETRIES: 20 * _HOUR_SECONDS}
 
-Rows: TypeAlias = list[tuple[Any, ...]]
+type Rows = list[tuple[Any, ...]]
 # Runs a statement with `:name` parameters, in which `@` stands for the schema.
-RunSql: TypeAlias = Callable[[str, dict[str, Any]], Awaitable[Rows]]
+type RunSql = Callable[[str, dict[str, Any]], Awaitable[Rows]]
 
 _BEGIN_DAY = """
 INSERT INTO @learn_day (day, daily_tokens) VALUES (:day, :limit)

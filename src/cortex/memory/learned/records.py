@@ -4,8 +4,6 @@ A learned fact has its quote in its `meta`, so forgetting the fact erases the qu
 hold no text, and `memory/state_records.py` declares them.
 """
 
-from typing import TypeVar
-
 import msgspec
 
 from cortex.base.result import Result
@@ -30,9 +28,6 @@ QUOTE_KEY = "cortex.learned"
 # A longer fact is shortened in a request, and the model cannot mark it.
 SHOWN_CHARS_MAX = 600
 
-K = TypeVar("K")
-R = TypeVar("R", bound=LearnRecord)
-
 
 class Quote(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The user's words from which a fact was learned. `doubt` says why the fact had to wait in the review."""
@@ -55,7 +50,7 @@ def read_doubt(fact: Fact) -> str | None:
     return quote.doubt if quote else None
 
 
-def list_run_records(tx: Tx, kind: KeyedRecords[K, R], run_id: str) -> dict[K, R]:
+def list_run_records[K, R: LearnRecord](tx: Tx, kind: KeyedRecords[K, R], run_id: str) -> dict[K, R]:
     return {key: record for key, record in kind.read_all(tx).items() if record.run == run_id}
 
 

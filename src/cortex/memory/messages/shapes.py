@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import date
 from itertools import islice
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from cortex.base import limits, times
 from cortex.errors import CortexError, Invalid, TooLarge
@@ -49,7 +49,7 @@ class MessageWithParts(Protocol):
         """A list of parts, or None."""
 
 
-ChatInput: TypeAlias = str | Mapping[str, Any] | MessageObject | MessageWithParts | Sequence[Any]
+type ChatInput = str | Mapping[str, Any] | MessageObject | MessageWithParts | Sequence[Any]
 
 
 def to_plain(messages: ChatInput) -> list[dict[str, str]]:

@@ -125,7 +125,7 @@ def check_rename(tx: Tx, old: str, new: str, *, join: bool = False) -> None:
         raise Conflict(f"project {new!r} already exists", f"choose another name{TO_JOIN}")
 
 
-def rename(tx: Tx, log: "LogAppender", old: str, new: str) -> None:
+def rename(tx: Tx, log: LogAppender, old: str, new: str) -> None:
     check_rename(tx, old, new)
     tx.execute("UPDATE project SET name = ? WHERE name = ?", (new, old))
     log.add("rename", subject=old, project=new)

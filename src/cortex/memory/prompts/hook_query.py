@@ -49,7 +49,7 @@ class TermCounts(Result, frozen=True):
 
     size: int
     having: dict[str, int]
-    stored: "TermCounts | None" = None
+    stored: TermCounts | None = None
     sections: int | None = None
 
 
@@ -91,7 +91,7 @@ class Correction(Result, frozen=True, kw_only=True):
     new: Fact | None = None
     changed_at: int = 0
 
-    def label_included(self, projects: tuple[str, ...]) -> "Correction":
+    def label_included(self, projects: tuple[str, ...]) -> Correction:
         """Label the new fact if it belongs to one of these included projects."""
         if self.new is None or self.new.project not in projects:
             return self
@@ -126,7 +126,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}
 
-    def hide_project(self, project: str | None) -> "HookFacts":
+    def hide_project(self, project: str | None) -> HookFacts:
         named = {fact_id: fact for fact_id, fact in self.named.items() if fact.project != project}
         return structs.replace(self, facts=[fact for fact in self.facts if fact.project != project], named=named)
 

@@ -79,7 +79,7 @@ def compute_score_min(sections: int) -> float:
 class SectionMatcher:
     """Scores sections with the term weights of all sources. `searches` is None if no model understands the prompt."""
 
-    def __init__(self, words: WordMatcher, searches: "PromptSearches | None") -> None:
+    def __init__(self, words: WordMatcher, searches: PromptSearches | None) -> None:
         self._words = words
         self._searches = searches
         rarities = words.list_section_weights()

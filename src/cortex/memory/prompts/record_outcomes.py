@@ -26,7 +26,7 @@ def find_outcome(sources: Sequence[FactSource], view: TimeView, detail: Fact, re
         return None
 
     def count_shared_headings(key: str | None) -> int:
-        return sum(takewhile(bool, map(eq, str(key).split("/"), str(detail.key).split("/"))))
+        return sum(takewhile(bool, map(eq, str(key).split("/"), str(detail.key).split("/"), strict=False)))
 
     facts = [fact for fact in remote if fact.type == "decision" and read_record_part(fact)]
     facts = [fact for fact in facts if ranks.find_document(fact) == document]

@@ -34,7 +34,7 @@ _LOOKS_BACK = r"\b(?:ago|last|past|since|yesterday|did|was|were|had|happened)\b"
 
 
 def find_relevant(
-    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: "PromptSearches | None"
+    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: PromptSearches | None
 ) -> HookFacts:
     """Return the relevant facts and their passages: stored facts, then session outcomes, then notes.
 
@@ -114,7 +114,7 @@ def _score_remote(matcher: word_match.WordMatcher, remote: HookFacts) -> tuple[l
     return offered, unscored
 
 
-def _borrow_searches(remote: HookFacts) -> "PromptSearches | None":
+def _borrow_searches(remote: HookFacts) -> PromptSearches | None:
     if remote.scores is None or remote.scores.embedding is None:
         return None
     from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors
@@ -126,9 +126,9 @@ def _match_meaning(
     sources: Sequence[FactSource],
     view: TimeView,
     remote: HookFacts,
-    searches: "PromptSearches | None",
+    searches: PromptSearches | None,
     matcher: word_match.WordMatcher,
-) -> "MeaningMatches | None":
+) -> MeaningMatches | None:
     if searches is None or searches.is_foreign:
         return None
     from cortex.memory.prompts import meaning_match  # a standalone hook usually has no vectors

@@ -38,7 +38,7 @@ def select_facts(
     query: HookQuery,
     now: str,
     remote: HookFacts,
-    searches: "PromptSearches | None" = None,
+    searches: PromptSearches | None = None,
 ) -> HookFacts:
     """Select, rank and link the facts of the local databases and those that a server returned for the same query."""
     if not (sources[0].filters.included or any(map(ranks.is_included, remote.facts))):
@@ -73,7 +73,7 @@ def _add_matches(selected: HookFacts, others: HookFacts) -> HookFacts:
 
 
 def _select_together(
-    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: "PromptSearches | None"
+    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: PromptSearches | None
 ) -> HookFacts:
     view = TimeView(as_of=now)
     if query.anchored:

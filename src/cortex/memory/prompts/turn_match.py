@@ -92,7 +92,7 @@ class _Episode(NamedTuple):
 
 
 def match_turns(
-    sources: Sequence[FactSource], view: TimeView, prompt: str, vectors: "PromptSearches | None"
+    sources: Sequence[FactSource], view: TimeView, prompt: str, vectors: PromptSearches | None
 ) -> list[PromptMatch]:
     """Return the matching episodes, best first, each with one turn. A hook shows the first that its session lacks."""
     request = terms.extract_request(prompt)

@@ -1,7 +1,6 @@
 """Arrangement of ranked facts for a briefing. Repeats are collapsed, and a guessed update follows its fact."""
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -41,10 +40,9 @@ class Selection(Arrangement, frozen=True, kw_only=True):
 
 
 NOTHING = Selection(facts=[])
-S = TypeVar("S", bound=Selection)
 
 
-def split_selection(remote: S) -> tuple[S, Selection]:
+def split_selection[S: Selection](remote: S) -> tuple[S, Selection]:
     """Take the included facts out of a server's selection. They need no further ranking."""
     own = [fact for fact in remote.facts if not ranks.is_included(fact)]
     included = [fact for fact in remote.facts if ranks.is_included(fact)]

@@ -113,7 +113,7 @@ def build_briefing(
     now: str,
     apart: Collection[str] = (),
     notes: Sequence[str] = (),
-    passage: "FindPassage | None" = None,
+    passage: FindPassage | None = None,
     focused: Collection[str] = (),
     links: Arrangement | None = None,
     unread: int | None = None,
@@ -242,7 +242,7 @@ def limit_briefing(briefing: Briefing, limit: int, *, has_query: bool) -> Briefi
     return rebuild_briefing(shorter, [fact for fact in facts if fact.id not in dropped], (), has_query=has_query)
 
 
-def _find_sent_passage(briefing: Briefing, fact: Fact) -> "FactPassage | None":
+def _find_sent_passage(briefing: Briefing, fact: Fact) -> FactPassage | None:
     from cortex.memory.facts import shortening  # few briefings are written again
 
     return shortening.find_sent_passage(briefing.text, fact)

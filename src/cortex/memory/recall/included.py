@@ -21,7 +21,7 @@ from cortex.memory.gate.sources import FactSource, split_included, withhold_reas
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import arranging, briefings, essentials, ranks, shares
-from cortex.memory.recall.arranging import NOTHING, S, Selection
+from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.line_writer import estimate_tokens
 
 if TYPE_CHECKING:
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _NOTE_SHARE = 0.03
 
 
-def append_selection(own: S, included: Selection) -> S:
+def append_selection[S: Selection](own: S, included: Selection) -> S:
     return structs.replace(
         own,
         facts=list({fact.id: fact for fact in (*own.facts, *included.facts)}.values()),
@@ -92,7 +92,7 @@ def find_overriding(own: Sequence[FactSource], view: TimeView, fact: Fact) -> Fa
     return None
 
 
-def label_matches(own: Sequence[FactSource], view: TimeView, matches: S, names: Collection[str]) -> S:
+def label_matches[S: Selection](own: Sequence[FactSource], view: TimeView, matches: S, names: Collection[str]) -> S:
     """Label the included facts that match a query. A fact that overrides one is added, even if it does not match."""
     overriding = [found for fact in matches.facts if (found := find_overriding(own, view, fact))]
     labelled = map(drop_anchors, label_facts(own, view, matches.facts, names))
@@ -104,7 +104,7 @@ def drop_anchors(fact: Fact) -> Fact:
     return structs.replace(fact, meta=stored.strip_records(fact.meta))
 
 
-def label_hits(sources: Sequence[FactSource], view: TimeView, hits: Sequence["Hit"]) -> list["Hit"]:
+def label_hits(sources: Sequence[FactSource], view: TimeView, hits: Sequence[Hit]) -> list[Hit]:
     """Label a search's included facts, and move each one below the project's own hit with the same key."""
     own, _ = split_included(sources)
     label = partial(label_facts, own, view, names=sources[0].filters.included)
@@ -115,7 +115,7 @@ def label_hits(sources: Sequence[FactSource], view: TimeView, hits: Sequence["Hi
     return put_own_first(labelled)
 
 
-def put_own_first(hits: Sequence["Hit"]) -> list["Hit"]:
+def put_own_first(hits: Sequence[Hit]) -> list[Hit]:
     """Move each included hit below the last own hit with the same key. It takes that hit's score."""
     last_own = {hit.fact.key: place for place, hit in enumerate(hits) if not ranks.is_included(hit.fact)}
     placed = []

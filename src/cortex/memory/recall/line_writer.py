@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import accumulate
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
@@ -20,7 +20,7 @@ from cortex.memory.sessions import kept_sessions
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage
 
-FindPassage: TypeAlias = "Callable[[Fact], FactPassage | None]"
+type FindPassage = "Callable[[Fact], FactPassage | None]"
 
 # The tokens of the shortest possible line.
 RECALL_LINE_TOKENS = 12
@@ -59,7 +59,7 @@ class LineWriter:
         now: datetime,
         apart: Collection[str],
         later: Mapping[str, Sequence[Fact]],
-        passage: "FindPassage | None",
+        passage: FindPassage | None,
         focused: Collection[str] = (),
     ) -> None:
         self._now = now

@@ -1,7 +1,6 @@
 """The order of a briefing without a query: pins, the user's repeats, facts that guide work, then episodes."""
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from cortex.base import rule_scopes
 from cortex.memory.gate.labels import has_state
@@ -9,8 +8,6 @@ from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.sessions.captured import LESSON_TAG
-
-_Item = TypeVar("_Item")
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5
@@ -40,9 +37,9 @@ def share_document(one: Fact, other: Fact) -> bool:
     return is_document_part(one) and (one.project, find_document(one)) == (other.project, find_document(other))
 
 
-def group_by_document(items: Iterable[_Item], get_fact: Callable[[_Item], Fact]) -> list[list[_Item]]:
+def group_by_document[T](items: Iterable[T], get_fact: Callable[[T], Fact]) -> list[list[T]]:
     """Gather the sections of each document at the place of its first one. Any other fact is a group by itself."""
-    groups: dict[tuple[str, str | None] | int, list[_Item]] = {}
+    groups: dict[tuple[str, str | None] | int, list[T]] = {}
     for place, item in enumerate(items):
         fact = get_fact(item)
         groups.setdefault((fact.project, find_document(fact)) if is_document_part(fact) else place, []).append(item)

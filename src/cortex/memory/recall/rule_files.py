@@ -11,7 +11,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote, quote_lines
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
-from cortex.memory.recall.arranging import S
+from cortex.memory.recall.arranging import Selection
 from cortex.memory.recall.fact_lines import format_objection
 from cortex.memory.recall.line_writer import SHOWN_LINE_TOKENS, estimate_tokens
 
@@ -30,7 +30,7 @@ _INSTRUCTION = (
 )
 
 
-def fit_rule_files(selection: S, max_tokens: int, name_file: Callable[[str], str] = str) -> S:
+def fit_rule_files[S: Selection](selection: S, max_tokens: int, name_file: Callable[[str], str] = str) -> S:
     """Replace the sections of each rule file that does not fit with a note that has its name and headings."""
     sections = [fact for fact in selection.facts if ranks.is_rule_section(fact) and fact.id not in selection.unvouched]
     if not sections:

@@ -84,7 +84,7 @@ def _divide_by_type(
     return plan.allowed
 
 
-def _take_learned(plan: "_Plan", learned: Sequence[Fact], others: Sequence[Fact]) -> None:
+def _take_learned(plan: _Plan, learned: Sequence[Fact], others: Sequence[Fact]) -> None:
     """Take learned facts beyond the usual share. A rule rarely has the words of the prompts that it applies to."""
     preferences = [fact for fact in others if fact.type == "preference"]
     plan.take(preferences, type_share=RESERVED_PREFERENCE_SHARE, line_share=DOCUMENT_SHARE)
@@ -97,7 +97,7 @@ def has_later_fact(fact: Fact, later: Mapping[str, Sequence[Fact]]) -> bool:
     return any(each.type != "task" or fact.type == "task" for each in later.get(fact.id, ()))
 
 
-def _fill_shares(plan: "_Plan", facts: Sequence[Fact]) -> bool:
+def _fill_shares(plan: _Plan, facts: Sequence[Fact]) -> bool:
     """Take facts within their budget shares. Raise a share if nothing else needs the room. Return True if all fit."""
     for type_share in TYPE_STEPS:
         plan.take(facts, type_share=type_share, document_share=DOCUMENT_SHARE, line_share=DOCUMENT_SHARE)

@@ -67,7 +67,7 @@ def read_state(digest: object) -> int:
     return int.from_bytes(digest[_STATE]) if isinstance(digest, bytes) else 0
 
 
-def write_topic(tx: Tx, log: "LogAppender", kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
+def write_topic(tx: Tx, log: LogAppender, kind: str, fact: tuple[str, str], topic: str, state: int) -> None:
     """Set a mark on `fact`, which is an (id, project) pair. A state of 0 removes the mark."""
     marks.write_subject(tx, log, make_subject(kind, fact[0], topic), *fact, state)
 

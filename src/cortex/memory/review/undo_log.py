@@ -54,7 +54,7 @@ class ReviewStep(NamedTuple):
     argument: int = 0
 
 
-def write_step(tx: Tx, log: "LogAppender", step: ReviewStep, *, is_undone: bool = False) -> None:
+def write_step(tx: Tx, log: LogAppender, step: ReviewStep, *, is_undone: bool = False) -> None:
     state = 0 if is_undone else step.kind << _ARGUMENT_BITS | step.argument
     marks.write_subject(tx, log, add_dashes(UNDO_STEP + step.name), step.fact_id, step.project, state)
 

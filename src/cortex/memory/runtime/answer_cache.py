@@ -12,7 +12,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 from msgspec import Struct, structs
@@ -41,12 +41,11 @@ UNREAD_BOUNDARIES_SECONDS = 1
 # The summaries of recent additions are dropped once they hold this many triggers, which take about 5 MB.
 TRIGGERS_MAX = 50_000
 
-R = TypeVar("R", bound=Struct)
 
 _HITS, _MISSES = (metrics.CACHE_LOOKUPS.labels("memory", result) for result in ("hit", "miss"))
 
 
-class CachedResult(Struct, Generic[R], frozen=True):
+class CachedResult[R: Struct](Struct, frozen=True):
     """A result, the versions that it was computed from, and the period in which it is valid.
 
     `last` is the highest revision row when the result was computed. It is None if the result cannot be revalidated.
@@ -74,7 +73,7 @@ class CacheHit(NamedTuple):
 
 
 # Updates a result for the facts added after `last`. Returns None if a new search is needed.
-Renew: TypeAlias = Callable[[Tx, CachedResult[R]], CachedResult[R] | None]
+type Renew[R: Struct] = Callable[[Tx, CachedResult[R]], CachedResult[R] | None]
 
 
 @dataclass
@@ -224,7 +223,7 @@ class AnswerCache:
             )
         return entry.made
 
-    def _pass_votes(
+    def _pass_votes[R: Struct](
         self, result: CachedResult[R], projects: tuple[str, ...] | None, current: Versions
     ) -> CachedResult[R]:
         """Bring a result's versions past the new votes, if they are all on facts of other projects."""
@@ -237,7 +236,7 @@ class AnswerCache:
             return result
         return structs.replace(result, versions=change_versions.copy_votes(before, current))
 
-    def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> "RecentAdditions":
+    def _start_additions(self, projects: tuple[str, ...], versions: Versions, last: int) -> RecentAdditions:
         from cortex.memory.runtime.recent_additions import RecentAdditions  # imported late: only searches need it
 
         if outdated := self._additions.get(projects):
@@ -246,7 +245,7 @@ class AnswerCache:
         return self._additions[projects]
 
     def _update_additions(
-        self, tx: Tx, added: "RecentAdditions", projects: tuple[str, ...], current: Versions, wall: str
+        self, tx: Tx, added: RecentAdditions, projects: tuple[str, ...], current: Versions, wall: str
     ) -> None:
         """Bring a summary to the `current` versions, unless the projects have changed again."""
         count_before = len(added.latest_row_by_trigger)
@@ -332,7 +331,9 @@ class AnswerCache:
             self._has_few_projects = False
         return database.try_read_cached(change_versions.read_versions, projects)
 
-    async def get_shared(self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]) -> R | None:
+    async def get_shared[R: Struct](
+        self, question: bytes, projects: tuple[str, ...] | None, now: str, kind: type[R]
+    ) -> R | None:
         """Look a result up in the shared cache. Return None on a miss, or if there is no shared cache."""
         current = self.read_versions(projects) if self.shared is not None else None
         if self.shared is None or current is None:
@@ -435,7 +436,7 @@ def read_last_row(tx: Tx) -> int:
     return query_integer(tx, "SELECT coalesce(max(id), 0) FROM revision")
 
 
-def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
+def _decode_result[R: Struct](encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
     try:
         form = tuple[list[Any], str, str, int | None, kind]  # type: ignore[valid-type]
         versions, since, until, last, answer = msgspec.msgpack.decode(encoded, type=form)
@@ -444,7 +445,7 @@ def _decode_result(encoded: bytes, kind: type[R]) -> CachedResult[R] | None:
     return CachedResult(answer, tuple(versions), since, until, last)
 
 
-def copy_lists(answer: R) -> R:
+def copy_lists[R: Struct](answer: R) -> R:
     """Return the result with its lists copied, because callers may modify them."""
     lists = {name: field.copy() for name, field in structs.asdict(answer).items() if type(field) is list}
     return structs.replace(answer, **lists)

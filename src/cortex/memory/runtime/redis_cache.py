@@ -151,7 +151,7 @@ class RedisCache:
         digest = hashlib.blake2b(question, key=secret, digest_size=16, person=__version__.encode()[:16])
         return self._prefix + digest.hexdigest()
 
-    def _submit(self, command: Callable[[Any], Coroutine[Any, Any, Any]]) -> "Future[Any]":
+    def _submit(self, command: Callable[[Any], Coroutine[Any, Any, Any]]) -> Future[Any]:
         async def run_command() -> Any:
             try:
                 async with asyncio.timeout(SHARED_WAIT_SECONDS):

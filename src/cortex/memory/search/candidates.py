@@ -5,7 +5,6 @@ Candidates hold everything that the ranking needs, so the ranking is the same fo
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TypeAlias
 
 from msgspec import structs
 
@@ -18,7 +17,7 @@ from cortex.memory.search.scoped_bm25 import WordStatistics
 from cortex.memory.search.speakers import Speakers
 from cortex.retrieval.index.fuse import ListName, Ranked
 
-Lists: TypeAlias = dict[ListName, Ranked]
+Lists = dict[ListName, Ranked]
 
 VECTOR_LISTS: tuple[ListName, ...] = ("vector", "vector-window")
 # The key in `Candidates.words` for the query together with its time phrase.

@@ -2,11 +2,11 @@
 
 import re
 from functools import lru_cache
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 
-Role: TypeAlias = Literal["user", "assistant", "program"]
+Role = Literal["user", "assistant", "program"]
 
 _MODELS = "chatgpt|gpt|claude|gemini|bard|copilot|codex|grok|llama|mistral|deepseek|qwen|openai|anthropic"
 _ASSISTANTS = "assistant|ai|model|bot|chatbot|llm"

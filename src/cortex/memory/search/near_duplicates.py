@@ -111,7 +111,7 @@ def compute_minhashes(distinct: frozenset[str]) -> tuple[int, ...]:
     if len(hashes) < _WORDS_MIN:
         return (_hash_pair(zlib.crc32(repr(hashes).encode()), len(hashes)),) if hashes else ()
     smallest = hashes[:_MINIMA]
-    return tuple(map(_hash_pair, smallest, smallest[1:]))
+    return tuple(map(_hash_pair, smallest, smallest[1:], strict=False))
 
 
 def _hash_pair(one: int, other: int) -> int:

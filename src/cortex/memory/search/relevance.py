@@ -6,7 +6,7 @@ matches are never dropped.
 """
 
 from collections.abc import Mapping
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory.search import snippets
@@ -14,7 +14,7 @@ from cortex.retrieval.index.full_text import Query
 from cortex.retrieval.index.fuse import ListName, Ranked
 from cortex.retrieval.index.vector_query import PASSAGE
 
-Relevance: TypeAlias = Literal["close", "far", "none"]
+Relevance = Literal["close", "far", "none"]
 
 FAR_NOTE = "nothing close; these are only the nearest facts"
 

@@ -1,7 +1,6 @@
 """Reranking for the deep mode: a cross-encoder scores each top result together with the query."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
 
 from cortex.db.connect import Tx, query_value
 from cortex.retrieval.index.fuse import Fused
@@ -16,7 +15,7 @@ TEXT_CHARS = 320
 FIRST_LINE_CHARS = 80
 
 # Returns the logit of each text as an answer to the query.
-ScoreTexts: TypeAlias = Callable[[str, Sequence[str]], list[float]]
+type ScoreTexts = Callable[[str, Sequence[str]], list[float]]
 
 
 def reorder(fused: list[Fused], texts: Sequence[str], question: str, score: ScoreTexts) -> list[Fused]:

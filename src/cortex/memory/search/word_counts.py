@@ -236,7 +236,7 @@ def _count_revisions(tx: Tx, projects: tuple[int, ...]) -> int:
 
 def _weigh_last_phrase(api: apsw.FTS5ExtensionApi, *weights: Any) -> int:
     """Return the weighted count of the last phrase in a row. The earlier phrases only select projects."""
-    return sum(map(operator.mul, weights, map(len, api.phrase_locations(api.phrase_count - 1))))
+    return sum(map(operator.mul, weights, map(len, api.phrase_locations(api.phrase_count - 1)), strict=False))
 
 
 def _sum_varints(packed: bytes) -> int:

@@ -6,7 +6,7 @@ They are recognised by their type and key, which also works in older databases.
 import re
 from collections.abc import Iterable
 from itertools import chain
-from typing import Literal, TypeAlias
+from typing import Literal
 
 TYPE = "episode"
 KEY_PREFIX = "session "
@@ -15,7 +15,7 @@ KEY_PREFIX = "session "
 IS_SAVED_SESSION = f"(r.type = '{TYPE}' AND ifnull(r.key, '') GLOB '{KEY_PREFIX}*')"
 
 # Selects whether a query includes saved sessions, excludes them, or returns only them.
-Sessions: TypeAlias = Literal["with", "without", "only"]
+type Sessions = Literal["with", "without", "only"]
 
 # A saved session has its title on the first line, and this with the client's name on the second. Earlier versions
 # wrote no title.

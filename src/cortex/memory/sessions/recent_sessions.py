@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 from msgspec import Struct
@@ -23,7 +23,7 @@ RECENT_SESSIONS_MAX = 200
 RECENT_GROUP_SESSIONS_MAX = 20
 
 # The last event that the hooks saw: a prompt, the end of its turn, or the end of the session during a turn.
-SessionPhase: TypeAlias = Literal["prompted", "answered", "ended"]
+type SessionPhase = Literal["prompted", "answered", "ended"]
 
 
 class ForgottenPhrase(Struct, frozen=True, array_like=True):

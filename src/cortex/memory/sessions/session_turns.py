@@ -1,6 +1,6 @@
 """The turns in the text of an episode, which are embedded and shown one at a time."""
 
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from msgspec import Struct, structs
 
@@ -10,7 +10,6 @@ from cortex.memory.sessions import kept_sessions
 if TYPE_CHECKING:
     from cortex.memory.model import Fact
 
-F = TypeVar("F", bound="Fact")
 
 # This `meta` key lists the first prompt and the last few.
 ASKED_KEY = "asked"
@@ -59,7 +58,7 @@ def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
     return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(turns, prompts, strict=True)]
 
 
-def hide_prompts(fact: F) -> F:
+def hide_prompts[F: "Fact"](fact: F) -> F:
     """Return a saved session without the user's words, and any other fact as it is."""
     if not kept_sessions.is_saved_session(fact.type, fact.key):
         return fact

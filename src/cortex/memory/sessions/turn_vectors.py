@@ -22,7 +22,7 @@ class QueryVector(NamedTuple):
     """A vector of length 1, and the name of its model."""
 
     embedder: str
-    values: "Vectors"
+    values: Vectors
 
 
 def list_unembedded(tx: Tx, embedder: str) -> list[int]:
@@ -40,7 +40,7 @@ def format_for_embedding(text: turns.TurnText) -> str:
     return f"{shorten_prompt(text.prompt, _PROMPT_CHARS)}\n{text.answer[:_ANSWER_CHARS]}"
 
 
-def store_vectors(tx: Tx, embedder: str, fact_ids: Sequence[str], vectors: "Vectors") -> None:
+def store_vectors(tx: Tx, embedder: str, fact_ids: Sequence[str], vectors: Vectors) -> None:
     """Store the vectors of the turns that still exist. The row of a forgotten turn may have been used again."""
     from cortex.retrieval.index.vector_segments import quantise  # it loads NumPy
 
@@ -78,7 +78,7 @@ def read_mean_vector(tx: Tx, fact_ids: Sequence[str]) -> QueryVector | None:
     return QueryVector(embedder, total / (total @ total) ** 0.5)
 
 
-def _stack_codes(codes: Sequence[bytes]) -> "Vectors":
+def _stack_codes(codes: Sequence[bytes]) -> Vectors:
     import numpy as np  # slow to import, and a hook without a model does not need it
 
     return np.frombuffer(b"".join(codes), np.int8).reshape(len(codes), -1).astype(np.float32)

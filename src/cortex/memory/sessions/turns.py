@@ -43,7 +43,7 @@ class TurnText(NamedTuple):
         return f"{self.prompt}{_BEFORE_ANSWER}{self.answer}" if self.answer else self.prompt
 
 
-def read_text(turn: "Fact") -> TurnText:
+def read_text(turn: Fact) -> TurnText:
     length = (turn.meta or {}).get(PROMPT_LENGTH_KEY)
     if not isinstance(length, int):
         return TurnText(turn.content, "")

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterator, Sequence
 from datetime import datetime
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from cortex.memory.model import UNKNOWN_DATES
 from cortex.memory.updates import weights, wording
@@ -36,10 +36,9 @@ class DatedText(Protocol):
     def order(self) -> str: ...
 
 
-T = TypeVar("T", bound=DatedText)
-
-
-def guess_predecessor(new: DatedText, earlier: Sequence[tuple[T, float]], method: str) -> tuple[T, float] | None:
+def guess_predecessor[T: DatedText](
+    new: DatedText, earlier: Sequence[tuple[T, float]], method: str
+) -> tuple[T, float] | None:
     """Return the text that `new` most likely updates, with the log-odds, or None if none is likely enough.
 
     `earlier` pairs each text with its likeness to `new`: the cosine if `method` names a model, or else the overlap.
@@ -55,7 +54,7 @@ def guess_predecessor(new: DatedText, earlier: Sequence[tuple[T, float]], method
     return max(likely, key=lambda pair: (pair[1], pair[0].order), default=None)
 
 
-def read_signals(
+def read_signals[T: DatedText](
     new: DatedText, earlier: Sequence[tuple[T, float]], floor: float
 ) -> Iterator[tuple[T, tuple[float, ...]]]:
     """Yield each candidate with its SIGNALS. `floor` is the lowest likeness that counts."""
@@ -89,7 +88,7 @@ def _share_only_a_stray_word(new: Wording, old: Wording) -> bool:
     return len(new.terms & old.terms) == 1 and new.opening[:1] != old.opening[:1]
 
 
-def _choose_candidates(new: DatedText, earlier: Sequence[tuple[T, float]]) -> list[tuple[T, float]]:
+def _choose_candidates[T: DatedText](new: DatedText, earlier: Sequence[tuple[T, float]]) -> list[tuple[T, float]]:
     """Return the nearest texts, nearest first. Among texts that differ only in numbers, the latest stands for all."""
     versions: dict[frozenset[str], tuple[T, float]] = {}
     for old, likeness in sorted(earlier, key=lambda pair: (round(pair[1], 3), pair[0].order), reverse=True):

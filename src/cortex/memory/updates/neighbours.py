@@ -30,7 +30,7 @@ class Neighbour(NamedTuple):
 class FileReader:
     """Reads and caches one database's texts for one round. `model` is the embedder's name, or WORDS."""
 
-    def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], "VectorIndex"]) -> None:
+    def __init__(self, tx: Tx, file: int, model: str, open_index: Callable[[], VectorIndex]) -> None:
         self.tx = tx
         self._file = file
         self._model = model

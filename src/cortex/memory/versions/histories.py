@@ -45,7 +45,7 @@ WITH_LINKED = (
 )
 
 
-def join(tx: Tx, log: "LogAppender", earlier_id: str, later_id: str, project: str) -> None:
+def join(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
     """Record that a fact continues an earlier fact. Only a move (`moves.py`) joins facts of two projects."""
     if earlier_id != later_id and earlier_id not in _read_links(tx, CONTINUES, later_id):
         _write_link(log, CONTINUES, later_id, earlier_id, project)
@@ -118,14 +118,14 @@ def map_neighbours(tx: Tx) -> dict[str, list[str | None]]:
     return neighbours
 
 
-def record_share(tx: Tx, log: "LogAppender", private_id: str, shared_id: str, project: str) -> None:
+def record_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str, project: str) -> None:
     """Record in the private database that a shared fact continues a private one."""
     if shared_id not in _read_links(tx, SHARED_AS, private_id):
         _write_link(log, SHARED_AS, private_id, shared_id, project)
         _write_link(log, SHARED_FROM, shared_id, private_id, project)
 
 
-def record_share_forgotten(tx: Tx, log: "LogAppender", private_id: str, project: str) -> None:
+def record_share_forgotten(tx: Tx, log: LogAppender, private_id: str, project: str) -> None:
     """Record that the statement of a shared private fact was forgotten afterwards."""
     if (shared_id := find_shared_id(tx, private_id)) is not None:
         _write_link(log, SHARE_FORGOTTEN, private_id, shared_id, project)
@@ -144,7 +144,7 @@ def list_private_ids(tx: Tx, shared_id: str) -> list[str]:
     return _read_links(tx, SHARED_FROM, shared_id)
 
 
-def _write_link(log: "LogAppender", mark: str, fact_id: str, other_id: str, project: str) -> None:
+def _write_link(log: LogAppender, mark: str, fact_id: str, other_id: str, project: str) -> None:
     log.add(ENTRY_KIND, subject=mark + fact_id[8:], project=project, digest=bytes.fromhex(to_hex(fact_id + other_id)))
 
 

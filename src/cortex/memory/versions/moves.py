@@ -112,7 +112,7 @@ def list_erased_sources(tx: Tx, fact_ids: Iterable[str]) -> list[str]:
     return [one for one in collect_ids(tx, fact_ids, onward=False) if marks.was_marked(tx, SOURCE_ERASED, one)]
 
 
-def mark_sources_erased(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
+def mark_sources_erased(tx: Tx, log: LogAppender, fact_ids: Iterable[str]) -> None:
     for fact_id in fact_ids:
         if project := query_value(tx, _PROJECT, (fact_id,)):
             marks.write_mark(tx, log, SOURCE_ERASED, fact_id, str(project), 1)
@@ -136,14 +136,14 @@ def list_missed_copies(tx: Tx, fact_id: str, skipped: Container[object]) -> list
     return copies
 
 
-def spare_copies(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+def spare_copies(tx: Tx, log: LogAppender, fact_id: str) -> None:
     """Keep an erasure that an admin chose to skip from reaching the fact's moved copies."""
     project = query_value(tx, _PROJECT, (fact_id,))
     if project and map_spared(tx, [fact_id]):
         marks.write_mark(tx, log, MOVE_SPARED, fact_id, str(project), 1)
 
 
-def mark_erased_by_name(tx: Tx, log: "LogAppender", fact_ids: Iterable[str]) -> None:
+def mark_erased_by_name(tx: Tx, log: LogAppender, fact_ids: Iterable[str]) -> None:
     """Record that the coming erasure of these facts extends to their moved copies."""
     for fact_id in fact_ids:
         project = query_value(tx, _PROJECT, (fact_id,))

@@ -100,7 +100,7 @@ def list_revived(tx: Tx, fact_ids: Iterable[str], now: str) -> list[str]:
     return revived
 
 
-def end_version(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+def end_version(tx: Tx, log: LogAppender, fact_id: str) -> None:
     """End a version at the time when the next value of its key began. It keeps its author and votes."""
     now = compute_effective_now(tx, log.ts)
     rows: list[Any] = tx.execute(_SHADOWED, (fact_id, now)).fetchall()
@@ -113,7 +113,7 @@ def end_version(tx: Tx, log: "LogAppender", fact_id: str) -> None:
             facts.retract(tx, log, fact_id, None)
 
 
-def end_earlier_values(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+def end_earlier_values(tx: Tx, log: LogAppender, fact_id: str) -> None:
     """Keep the earlier values of a fact's key from becoming current when the fact leaves this database."""
     now = compute_effective_now(tx, log.ts)
     rows: list[Any] = tx.execute(_SAME_KEY, (fact_id,)).fetchall()
@@ -122,7 +122,7 @@ def end_earlier_values(tx: Tx, log: "LogAppender", fact_id: str) -> None:
             end_version(tx, log, other)
 
 
-def end_shadowed(tx: Tx, log: "LogAppender", fact_id: str) -> None:
+def end_shadowed(tx: Tx, log: LogAppender, fact_id: str) -> None:
     """Keep a fact's earlier versions from becoming current. Call this before retracting it."""
     for other in list_shadowed(tx, fact_id, compute_effective_now(tx, log.ts)):
         end_version(tx, log, other)

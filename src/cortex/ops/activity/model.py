@@ -1,6 +1,6 @@
 """The requests and responses of the activity operations."""
 
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
 
@@ -19,8 +19,8 @@ SPANS_MAX = 200
 # The number of deliveries of a fact, or of unused facts, that are listed.
 ROWS_MAX = 1_000
 
-_Offset: TypeAlias = Annotated[int, Meta(ge=0)]
-FactState: TypeAlias = Literal["current", "revised", "replaced", "expired", "retracted", "false", "unknown"]
+_Offset = Annotated[int, Meta(ge=0)]
+FactState = Literal["current", "revised", "replaced", "expired", "retracted", "false", "unknown"]
 
 
 class ToldFact(Result, frozen=True, kw_only=True):
@@ -133,7 +133,7 @@ class FactReach(Result, frozen=True, kw_only=True):
     only_own: bool
     gaps: list[str]
 
-    def to_activity(self) -> "Activity":
+    def to_activity(self) -> Activity:
         """Sort the rows, and apply their limit."""
         deliveries = sorted(self.deliveries, key=lambda delivery: delivery.at, reverse=True)
         reach = structs.replace(self, deliveries=deliveries[:ROWS_MAX], unused=self.unused[:ROWS_MAX])

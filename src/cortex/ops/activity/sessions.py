@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import TypeAlias
 
 from msgspec import structs
 
@@ -33,7 +32,7 @@ from cortex.settings import Settings
 
 LAST = "last"
 
-LookUp: TypeAlias = Callable[[LookUpToldFacts], Awaitable[ToldFacts]]
+type LookUp = Callable[[LookUpToldFacts], Awaitable[ToldFacts]]
 
 
 async def read_sessions(

@@ -47,7 +47,7 @@ def to_http(operation: Operation, request: Struct) -> HttpCall:
 def _drop_defaults(value: object, plain: Any) -> Any:
     """Remove default-valued fields from `plain`, because an older server rejects fields that it does not know."""
     if isinstance(value, list):
-        return list(map(_drop_defaults, value, plain))
+        return list(map(_drop_defaults, value, plain, strict=False))
     if not (isinstance(value, Struct) and isinstance(plain, dict)):
         return plain
     for field in _fields_of(type(value)):

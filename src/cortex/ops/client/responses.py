@@ -1,7 +1,7 @@
 """Decoding of the responses from a server's address, at which a proxy may answer instead of Cortex."""
 
 from http import HTTPStatus
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 from msgspec import Struct
@@ -19,8 +19,6 @@ DROPPED_UPLOAD_HINT = "a proxy may have closed the connection because the reques
 
 _GATEWAY_STATUSES = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 _VERSION_HINT = "use the same version on both sides"
-
-T = TypeVar("T")
 
 
 class Problem(Struct):
@@ -58,7 +56,7 @@ def decode_error(status: int, body: bytes, place: str) -> CortexError:
     return error
 
 
-def decode_result(status: int, body: bytes, kind: type[T], place: str) -> T:
+def decode_result[T](status: int, body: bytes, kind: type[T], place: str) -> T:
     """Decode a response that should have a result. Raises Unavailable if it has none."""
     try:
         return msgspec.json.decode(body, type=kind)
@@ -73,7 +71,7 @@ def decode_result(status: int, body: bytes, kind: type[T], place: str) -> T:
         ) from None
 
 
-def decode_lines(lines: bytes | bytearray, kind: type[T]) -> list[T]:
+def decode_lines[T](lines: bytes | bytearray, kind: type[T]) -> list[T]:
     """Decode a server's export. Raises Unavailable if it is malformed."""
     try:
         return msgspec.json.Decoder(kind).decode_lines(lines)

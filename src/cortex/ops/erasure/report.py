@@ -4,7 +4,7 @@ import shlex
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from pathlib import Path
-from typing import Literal, NamedTuple, TypeAlias, TypeVar
+from typing import Literal, NamedTuple
 
 from msgspec import Struct, structs
 
@@ -23,10 +23,9 @@ from cortex.settings.kept_copies import KeptCopy, format_removals
 
 NAMED_MAX = 20
 
-R = TypeVar("R", ForgetReceipt, ForgottenFacts)
 
 # Something that an erasure could not clean or check.
-Gap: TypeAlias = Literal[
+type Gap = Literal[
     "truncated prompt",
     "server episodes",
     "server backups",
@@ -54,7 +53,7 @@ _GAPS: dict[Gap, str] = {
     "postgres": "PostgreSQL keeps erased text in its files and write-ahead log until it reuses the space.",
 }
 # A step whose error is reported in the receipt instead of being raised.
-FailedStep: TypeAlias = Literal["search", "hashes", "activity", "upload"]
+type FailedStep = Literal["search", "hashes", "activity", "upload"]
 _ERRORS: dict[FailedStep, str] = {
     "search": "The other database could not be searched for the text: {}.",
     "upload": "The server did not erase the uploaded fact: {}.",
@@ -188,7 +187,7 @@ def advise_on_empty_project(outcome: ErasureOutcome) -> str:
     return " ".join(_describe_workspaces(outcome)) or "`cortex projects` lists them"
 
 
-def _fill(result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
+def _fill[R: (ForgetReceipt, ForgottenFacts)](result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
     servers: list[ForgetReceipt | ForgottenFacts] = outcome.server_receipts
     sources: list[ErasurePlan | ForgetReceipt | ForgottenFacts] = [*servers, *outcome.plans]
     return structs.replace(

@@ -1,6 +1,6 @@
 """The requests that erase many facts by id, filter or project. They only preview unless confirmed."""
 
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal
 
 from msgspec import Meta, structs
 
@@ -81,5 +81,5 @@ class DeleteProject(Request[ForgottenFacts], frozen=True, kw_only=True):
         return [self.name]
 
 
-BulkErasure: TypeAlias = ForgetFacts | ForgetTagged | DeleteProject
-ErasureRequest: TypeAlias = ForgetFact | BulkErasure
+type BulkErasure = ForgetFacts | ForgetTagged | DeleteProject
+type ErasureRequest = ForgetFact | BulkErasure

@@ -9,7 +9,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal
 from weakref import WeakKeyDictionary
 
 from cortex.base import resident
@@ -38,7 +38,7 @@ SWEEP_BATCH_ROWS = 2_000
 DELETED_FILES = ("vector graphs",)
 _LOCK_POLL_SECONDS = 0.02
 
-SweepGap: TypeAlias = Literal["log", "replica", "activity"]
+type SweepGap = Literal["log", "replica", "activity"]
 _REMEDIES = {
     "log": "wait until other processes have finished reading",
     "activity": "make the folder that ends in .activity writable",

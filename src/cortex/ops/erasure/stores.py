@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from functools import partial
-from typing import Literal, TypeAlias, TypeVar, cast
+from typing import Literal, cast
 
 from msgspec import Struct, structs
 
@@ -35,10 +35,8 @@ from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.operation import Request
 from cortex.settings import Settings
 
-R = TypeVar("R", bound=Struct)
-
 # Why a part is erased: the user selected it, it is the same statement in another store, or it quotes forgotten text.
-Role: TypeAlias = Literal["selected", "linked", "quote"]
+type Role = Literal["selected", "linked", "quote"]
 
 
 class LocalStore(Struct, eq=False):
@@ -49,14 +47,14 @@ class LocalStore(Struct, eq=False):
     samples: list[Sample] = []
     is_changed: bool = False
 
-    async def run(self, request: Request[R]) -> R:
+    async def run[R: Struct](self, request: Request[R]) -> R:
         """Read or replace a fact in this database alone. `ctx.call` would involve the other one."""
         from cortex.ops.facts import pin  # few erasures replace an episode
 
         operations = {each.request: each for each in (read.show, read.history, read.list_facts, write.store, pin.pin)}
         return cast("R", await operations[type(request)].run(self.ctx, request))
 
-    async def plan_statement(self, name: str, role: Role, *, follows_moves: bool = True) -> "LocalPart":
+    async def plan_statement(self, name: str, role: Role, *, follows_moves: bool = True) -> LocalPart:
         """Plan to erase a fact and its other versions. Raises NotFound."""
         ctx = self.ctx
         try:
@@ -72,7 +70,7 @@ class LocalStore(Struct, eq=False):
             )
         return await ctx.database.read(lambda tx: self._plan(tx, [fact_id], role, follows_moves=follows_moves))
 
-    async def plan_bulk(self, request: BulkErasure) -> "LocalPart":
+    async def plan_bulk(self, request: BulkErasure) -> LocalPart:
         """Plan to erase a selection. Raises Forbidden if this device's hub would refuse it."""
         ctx = self.ctx
         selector = request.to_selector()
@@ -84,7 +82,7 @@ class LocalStore(Struct, eq=False):
         part.preview = part.preview._replace(unselected=unselected)
         return part
 
-    async def plan_selected(self, selector: selection.FactSelector, ids: list[str]) -> "LocalPart":
+    async def plan_selected(self, selector: selection.FactSelector, ids: list[str]) -> LocalPart:
         ctx = self.ctx
         selector = structs.replace(selector, if_digest=None)  # the digest is that of all stores
         part = await ctx.database.read(
@@ -94,13 +92,13 @@ class LocalStore(Struct, eq=False):
         part.preview = await selection.confirm_selection(ctx, selector, part.ids)
         return part
 
-    async def plan_copies(self, ids: list[str], *, follows_moves: bool) -> "LocalPart":
+    async def plan_copies(self, ids: list[str], *, follows_moves: bool) -> LocalPart:
         """Plan to erase the copies of a server's facts in batches. The empty preview keeps them out of the count."""
         part = await self.ctx.database.read(lambda tx: self._plan(tx, ids, "linked", follows_moves=follows_moves))
         part.preview = selection.SelectedFacts(0, "", [])
         return part
 
-    async def plan_quotes(self, ids: list[str]) -> "LocalPart":
+    async def plan_quotes(self, ids: list[str]) -> LocalPart:
         """Plan to erase facts in batches because they quote the selected ones."""
         return structs.replace(await self.plan_copies(ids, follows_moves=False), role="quote")
 
@@ -109,7 +107,7 @@ class LocalStore(Struct, eq=False):
         fact_id = lookup.resolve(tx, name, self.ctx.reach, forgotten=True)
         return histories.list_versions(tx, fact_id) or moves.list_copies(tx, [fact_id], self.ctx.reach, onward=True)
 
-    def _plan(self, tx: Tx, selected: list[str], role: Role, *, follows_moves: bool) -> "LocalPart":
+    def _plan(self, tx: Tx, selected: list[str], role: Role, *, follows_moves: bool) -> LocalPart:
         """Add the versions, moved copies and repeats of the selected facts, and the facts learned from them."""
         reach = self.ctx.reach
         copies = []
@@ -215,7 +213,7 @@ class ServerStore(Struct, eq=False):
     run: Run
     settings: Settings
 
-    async def plan_statement(self, name: str, role: Role) -> "ServerPart":
+    async def plan_statement(self, name: str, role: Role) -> ServerPart:
         history = None
         revisions = []
         with suppress(NotFound):  # the erasure reports it, or finds a remaining version
@@ -225,7 +223,7 @@ class ServerStore(Struct, eq=False):
         part.history = history
         return part
 
-    async def plan_bulk(self, request: BulkErasure) -> "ServerPart":
+    async def plan_bulk(self, request: BulkErasure) -> ServerPart:
         preview = await self.run(structs.replace(request, yes=False, if_digest=None))
         ids = preview.erased or [fact.id for fact in preview.newest]  # an older server names only the newest facts
         # Reading takes a request for each fact, so a large selection is read only if its text may be on this machine.
@@ -242,7 +240,7 @@ class ServerStore(Struct, eq=False):
     async def _read(self, fact_ids: list[str]) -> list[Fact]:
         return [fact for fact_id in fact_ids for fact in await read_revisions(self, fact_id)]
 
-    def _plan(self, request: ErasureRequest, role: Role, ids: list[str], revisions: list[Fact]) -> "ServerPart":
+    def _plan(self, request: ErasureRequest, role: Role, ids: list[str], revisions: list[Fact]) -> ServerPart:
         entries = [(fact.id, _to_entry(fact)) for fact in revisions]
         text = ForgottenText(entry for _, entry in entries)
         stored_at = min((fact.recorded_at for fact in revisions), default="")  # if unknown, any backup may have it
@@ -317,8 +315,8 @@ class ServerPart(Struct):
                     outcome.versions.append(fact_id)
 
 
-Store: TypeAlias = LocalStore | ServerStore
-Part: TypeAlias = LocalPart | ServerPart
+type Store = LocalStore | ServerStore
+type Part = LocalPart | ServerPart
 
 
 class Stores(Struct):

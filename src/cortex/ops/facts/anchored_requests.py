@@ -1,7 +1,6 @@
 """Resolves the anchors of new facts in advance, for a database that lacks the code or the replaced facts."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 import msgspec
 from msgspec import structs
@@ -11,10 +10,8 @@ from cortex.memory.model import Fact
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, inheriting, write
 
-N = TypeVar("N", bound=write.NewFact)
 
-
-async def cite_new(
+async def cite_new[N: write.NewFact](
     ctx: Context, facts: Sequence[N], olds: Sequence[Sequence[Fact]], *, allow_secret: bool
 ) -> tuple[list[N], list[list[str]]]:
     """Return the facts with anchor records in their `meta`, and the notes for each. Each succeeds its `olds`."""

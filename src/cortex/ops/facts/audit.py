@@ -6,7 +6,7 @@ import shlex
 from collections import Counter
 from collections.abc import Collection
 from functools import partial
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
@@ -96,9 +96,6 @@ class AuditReport(Result, frozen=True, kw_only=True):
     def exit_code(self) -> int:
         """1 if stale facts may be missing."""
         return 1 if self.incomplete else 0
-
-
-_Counts = TypeVar("_Counts", AuditReport, AuditedProject)
 
 
 class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
@@ -256,7 +253,7 @@ async def _audit_with_old_server(server: Server, request: AuditFacts, private: A
     )
 
 
-def _add_counts(one: _Counts, other: _Counts | None) -> _Counts:
+def _add_counts[Counts: (AuditReport, AuditedProject)](one: Counts, other: Counts | None) -> Counts:
     counts = {name: value for name, value in asdict(one).items() if type(value) is int}
     return replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
 

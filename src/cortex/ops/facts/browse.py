@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from operator import attrgetter
-from typing import Annotated, Any, Literal, TypeVar, get_type_hints
+from typing import Annotated, Any, Literal, get_type_hints
 
 from msgspec import Meta, Struct, structs
 
@@ -30,8 +30,6 @@ from cortex.ops.facts.stale import find_stale
 from cortex.ops.operation import Instant, Operation, Private
 from cortex.ops.sources import open_sources
 from cortex.retrieval.index import full_text
-
-T = TypeVar("T")
 
 
 class BrowseFacts(ListFacts, frozen=True, kw_only=True):
@@ -90,7 +88,7 @@ def declare_listing(run: Callable[[Context, Any], Awaitable[Struct]]) -> Operati
 async def browse_facts(ctx: Context, request: BrowseFacts) -> BrowsedFacts:
     def read(selections: list[FactSelection], unchecked: int) -> BrowsedFacts:
         windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
-        listed = list(map(browsing.choose_listed_rows, selections, windows))
+        listed = list(map(browsing.choose_listed_rows, selections, windows, strict=True))
         scanned, scan_end = browsing.limit_scan(listed, request.sort, request.after, request.limit)
         rows = list(merge_sorted(scanned, request.sort, after=request.after, limit=request.limit + 1))
         next_position = rows[-2].position if len(rows) > request.limit else scan_end
@@ -124,7 +122,7 @@ def read_labelled(ctx: Context, row: SortedRow) -> Fact:
     return validity.add_caveat(row.selection.tx, row.read_fact(), TimeView(row.selection.now), ctx.reach)
 
 
-async def read_selections(ctx: Context, request: BrowseFacts, read: Callable[[list[FactSelection], int], T]) -> T:
+async def read_selections[T](ctx: Context, request: BrowseFacts, read: Callable[[list[FactSelection], int], T]) -> T:
     """Call `read` with the matching facts of each database, and the number that could not be checked for staleness."""
     sources = await open_sources(ctx)
     if request.types and not sources.is_single:

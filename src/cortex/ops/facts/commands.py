@@ -96,7 +96,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
             return numbered._store(tx, log)  # noqa: SLF001 - a copy of this command
         # Bulk loads skip comparison and fingerprinting, for speed.
         store = self._store_bulk if len(self.facts) > STORED_COMPARED_MAX else self._store_compared
-        return list(map(self._add_audience, self.facts, store(tx, log)))
+        return list(map(self._add_audience, self.facts, store(tx, log), strict=False))
 
     def _add_audience(self, new: RevisionContent, fact: StoredFact) -> StoredFact:
         is_for_author = self.audience == "shared" and new.person is not None and is_personal(fact)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import closing, suppress
-from typing import Annotated, TypeVar, cast
+from typing import Annotated, cast
 
 import apsw
 from msgspec import Meta, Struct, structs
@@ -61,7 +61,6 @@ EntityKind = Annotated[
     ),
 ]
 Partial = Annotated[bool, Meta(description="True if some facts were left out. `notes` says why.")]
-R = TypeVar("R", bound=Struct)
 _TYPE = "relation"
 
 
@@ -333,7 +332,7 @@ def _build_relation_fact(request: RelateEntities) -> NewFact:
     )
 
 
-async def _read_graph(
+async def _read_graph[R: Struct](
     ctx: Context, request: ListEntities | ShowGraph | FindPath, read: Callable[[EntityGraph, int], R]
 ) -> R:
     """Call `read` with the project's graph over all the caller's sources, and the number of facts not yet scanned.

@@ -2,7 +2,7 @@
 
 import asyncio
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from msgspec import Meta, structs
 
@@ -49,10 +49,7 @@ class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
     admitted: int = 0
 
 
-S = TypeVar("S", bound=ProjectSummary)
-
-
-def add_summaries(shared: S, private: ProjectSummary) -> S:
+def add_summaries[S: ProjectSummary](shared: S, private: ProjectSummary) -> S:
     """Add up a project's figures from both databases."""
     current = None
     if shared.current_facts is not None and private.current_facts is not None:

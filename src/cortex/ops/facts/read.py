@@ -473,7 +473,7 @@ def _check_cursor_matches(state: _CursorState, request: ListFacts, request_hash:
             original is not None and original <= requested <= times.add_seconds(original, seconds=max(0, elapsed))
         )
 
-    if state.asked != request_hash or not all(map(is_same, _list_times(request), _list_times(state))):
+    if state.asked != request_hash or not all(map(is_same, _list_times(request), _list_times(state), strict=False)):
         raise Invalid("the cursor belongs to another list", "pass the same filters and times as for the previous page")
 
 

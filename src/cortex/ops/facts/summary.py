@@ -103,7 +103,7 @@ async def find_use_extremes(ctx: Context, request: BrowseFacts) -> UseExtremes:
 
     def read_oldest(selections: list[FactSelection]) -> tuple[list[Fact], list[CountedRows]]:
         windows = [browsing.choose_counted_rows(one, browsing.COUNTED_REVISIONS_MAX) for one in selections]
-        listed = list(map(browsing.choose_listed_rows, selections, windows))
+        listed = list(map(browsing.choose_listed_rows, selections, windows, strict=True))
         rows = browse.merge_sorted(listed, "oldest", limit=request.limit)
         return [browse.read_labelled(ctx, row) for row in rows], windows
 

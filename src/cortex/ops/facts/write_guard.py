@@ -3,7 +3,6 @@
 import os
 from collections.abc import Iterable
 from functools import partial
-from typing import TypeVar
 
 from msgspec import json, structs
 
@@ -20,8 +19,6 @@ from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.permissions import Permissions
 from cortex.settings import Settings
-
-F = TypeVar("F", bound=ChangedFact)
 
 
 async def read_warnings(ctx: Context) -> list[str]:
@@ -102,11 +99,11 @@ async def is_database_shared(ctx: Context) -> bool:
     return await ctx.database.read(has_readers) if is_shared is None else is_shared
 
 
-def add_notes(fact: F, notes: list[str]) -> F:
+def add_notes[F: ChangedFact](fact: F, notes: list[str]) -> F:
     return structs.replace(fact, notes=[*fact.notes, *notes]) if notes else fact
 
 
-async def commit_with_warnings(ctx: Context, command: Command[F]) -> F:
+async def commit_with_warnings[F: ChangedFact](ctx: Context, command: Command[F]) -> F:
     warnings = await read_warnings(ctx)
     return add_notes(await ctx.journal.commit(command), warnings)
 

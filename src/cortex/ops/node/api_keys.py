@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 import secrets
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta, structs
@@ -76,9 +76,6 @@ class ApiKey(Result, frozen=True, kw_only=True):
         dict[str, bool],
         Meta(description="After a change of a key in a cluster: which members have confirmed it."),
     ] = {}
-
-
-K = TypeVar("K", bound=ApiKey)
 
 
 class NewApiKey(ApiKey, frozen=True, kw_only=True):
@@ -196,7 +193,7 @@ def _count_keys(tx: Tx) -> int:
     return query_integer(tx, f"SELECT count(*) FROM api_key WHERE {IS_API_KEY}")
 
 
-async def _add_confirmations(ctx: Context, key: K) -> K:
+async def _add_confirmations[K: ApiKey](ctx: Context, key: K) -> K:
     return structs.replace(key, confirmed=await ctx.journal.await_members())
 
 

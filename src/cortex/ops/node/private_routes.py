@@ -38,7 +38,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
     )
 
 
-async def diagnose(both: BothFiles, request: "Diagnose") -> "Diagnosis":
+async def diagnose(both: BothFiles, request: Diagnose) -> Diagnosis:
     shared = await both.shared(request)
     private = await both.private(request)
     failed = [check for check in private.checks if not check.ok and check not in shared.checks]

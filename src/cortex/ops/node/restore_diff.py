@@ -103,7 +103,7 @@ def _find_unforgotten(tx: Tx, erased: Collection[str]) -> tuple[int, list[str]]:
     return len(ids), ids[:RESTORE_REPORTED_MAX]
 
 
-def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple["_Rank", int, RevertedChange]], list[str]]:
+def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple[_Rank, int, RevertedChange]], list[str]]:
     """List the vote ledger changes that the restore undid, most serious first. Add notes on what was not compared."""
     log = logs.read_state(tx)
     row: Any = tx.execute("SELECT origin, size FROM replaced.vote_log").fetchone()

@@ -4,7 +4,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
 
@@ -15,13 +15,11 @@ from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name
 
-R = TypeVar("R", bound=Struct)
-
 
 class RunOnDatabase(Protocol):
     """A function that runs a request on the database of a context, without any step of the pipeline."""
 
-    def __call__(self, ctx: Context, request: Request[R], /) -> Awaitable[R]:
+    def __call__[R: Struct](self, ctx: Context, request: Request[R], /) -> Awaitable[R]:
         """Run the request."""
 
 
@@ -47,7 +45,7 @@ class BothFiles:
     def is_remote(self) -> bool:
         return self.shared_ctx is None
 
-    def private(self, request: Request[R], /) -> Awaitable[R]:
+    def private[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         return self.run_on(self.ctx, request)
 
     def is_private_project(self, project: str | None) -> bool:

@@ -74,20 +74,20 @@ async def list_projects(both: BothFiles, request: ListProjects) -> Projects:
     return structs.replace(shared, projects=[by_name[name] for name in sorted(by_name)])
 
 
-async def list_episodes(both: BothFiles, request: "ListEpisodes") -> "EpisodeList":
+async def list_episodes(both: BothFiles, request: ListEpisodes) -> EpisodeList:
     private = await both.private(request)
     if both.is_only_private(request):
         return private
     return merge_episodes(await both.shared(request), private, request.limit)
 
 
-def merge_episodes(first: "EpisodeList", second: "EpisodeList", limit: int) -> "EpisodeList":
+def merge_episodes(first: EpisodeList, second: EpisodeList, limit: int) -> EpisodeList:
     by_id = {one.id: one for one in (*first.episodes, *second.episodes)}
     episodes = sorted(by_id.values(), key=lambda one: one.changed_at, reverse=True)
     return structs.replace(second, episodes=episodes[:limit])
 
 
-async def list_patterns(both: BothFiles, request: "ListPatterns | DrawPatterns") -> "PatternList":
+async def list_patterns(both: BothFiles, request: ListPatterns | DrawPatterns) -> PatternList:
     """List or draw patterns. Each database draws its own, so a shared pattern never quotes a private episode."""
     private = await both.private(request)
     if both.is_only_private(request):
@@ -95,7 +95,7 @@ async def list_patterns(both: BothFiles, request: "ListPatterns | DrawPatterns")
     return merge_patterns(await both.shared(request), private, getattr(request, "limit", None))
 
 
-def merge_patterns(first: "PatternList", second: "PatternList", limit: int | None) -> "PatternList":
+def merge_patterns(first: PatternList, second: PatternList, limit: int | None) -> PatternList:
     by_id = {one.id: one for one in (*first.patterns, *second.patterns)}
     patterns = sorted(by_id.values(), key=lambda one: -one.rank)
     return structs.replace(second, patterns=patterns[:limit])

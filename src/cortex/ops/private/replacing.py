@@ -6,7 +6,6 @@ are ended. Repeating an interrupted request completes it. The shared database ne
 
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -23,8 +22,6 @@ from cortex.ops.facts.write import ReviseFact
 from cortex.ops.private.files import BothFiles
 from cortex.ops.search.later_facts import find_in_sources
 from cortex.settings.project_detection import USER
-
-W = TypeVar("W", bound=WrittenFact)
 
 
 async def split_names(both: BothFiles, names: list[str]) -> tuple[list[str], list[str]]:
@@ -57,7 +54,9 @@ async def refuse_taken(both: BothFiles, names: list[str], *, new_id: str | None,
                 replacing.refuse_replaced(old, later)
 
 
-async def end_in_other_file(both: BothFiles, new: W, olds: list[FactView], *, since: str, is_private: bool) -> W:
+async def end_in_other_file[W: WrittenFact](
+    both: BothFiles, new: W, olds: list[FactView], *, since: str, is_private: bool
+) -> W:
     """End the facts in `olds` and pass their pins to `new`. `is_private` says whether `new` is private."""
     own = _choose_target(both, shared=not is_private)
     other = _choose_target(both, shared=is_private)

@@ -1,6 +1,6 @@
 """Routes that choose a database by the request's fact or project, or that add up the responses of both."""
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import Struct, structs
 
@@ -16,35 +16,33 @@ if TYPE_CHECKING:
     from cortex.ops.ledger.ledger import VerifyLedger
     from cortex.ops.votes.ballots import CastVotes, CountedVotes
 
-R = TypeVar("R", bound=Struct)
 
-
-async def route_by_id(both: BothFiles, request: Request[R]) -> R:
+async def route_by_id[R: Struct](both: BothFiles, request: Request[R]) -> R:
     name = get_fact_id(request)
     if name and await both.resolve_private(name):
         return await both.private(request)
     return await both.shared(request)
 
 
-async def route_by_project(both: BothFiles, request: Request[R]) -> R:
+async def route_by_project[R: Struct](both: BothFiles, request: Request[R]) -> R:
     if both.is_only_private(request):
         return await both.private(request)
     return await both.shared(request)
 
 
-async def record_episode(both: BothFiles, request: "RecordEpisode") -> "RecordedEpisode":
+async def record_episode(both: BothFiles, request: RecordEpisode) -> RecordedEpisode:
     """Keep an episode from a server. With a local database, `store_episode` decides, also for work sessions."""
     if both.is_remote and await both.ctx.database.read(private_record.keeps_episodes):
         return await both.private(request)
     return await route_by_project(both, request)
 
 
-async def route_vote(both: BothFiles, request: Request[R]) -> R:
+async def route_vote[R: Struct](both: BothFiles, request: Request[R]) -> R:
     await _refuse_private_vote(both, get_fact_id(request))
     return await both.shared(request)
 
 
-async def route_votes(both: BothFiles, request: "CastVotes") -> "CountedVotes":
+async def route_votes(both: BothFiles, request: CastVotes) -> CountedVotes:
     for vote in request.votes:
         await _refuse_private_vote(both, vote.id)
     return await both.shared(request)
@@ -55,7 +53,7 @@ async def _refuse_private_vote(both: BothFiles, name: str | None) -> None:
         raise Invalid(f"cannot vote on fact {name}: it is private", "revise or retract it instead")
 
 
-async def look_up_shown_facts(both: BothFiles, request: "LookUpToldFacts") -> "ToldFacts":
+async def look_up_shown_facts(both: BothFiles, request: LookUpToldFacts) -> ToldFacts:
     """Ask the private database first, so that a server never learns private ids."""
     private = await both.private(request)
     rest = [revision for revision, fact in zip(request.revisions, private.facts, strict=True) if fact is None]
@@ -63,7 +61,7 @@ async def look_up_shown_facts(both: BothFiles, request: "LookUpToldFacts") -> "T
     return structs.replace(private, facts=[fact or next(shared) for fact in private.facts])
 
 
-async def verify(both: BothFiles, request: "VerifyLedger") -> "Verification":
+async def verify(both: BothFiles, request: VerifyLedger) -> Verification:
     shared = await both.shared(request)
     private = await both.private(request)
     summed = ("logs", "findings", "more_findings", "entries", "revisions", "erased", "unchecked")
@@ -71,7 +69,7 @@ async def verify(both: BothFiles, request: "VerifyLedger") -> "Verification":
     return structs.replace(shared, ok=shared.ok and private.ok, **sums)
 
 
-async def run_on_both(both: BothFiles, request: Request[R]) -> R:
+async def run_on_both[R: Struct](both: BothFiles, request: Request[R]) -> R:
     """Run a request on each database, and add up the counts and notes in the responses."""
     shared = await both.shared(request)
     try:

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 from functools import partial
-from typing import ClassVar, NoReturn, TypeVar
+from typing import ClassVar, NoReturn
 
 from msgspec import Struct, structs
 
@@ -38,8 +38,6 @@ from cortex.ops.operation import Access, Cli, Order, Private, Remote, Serving, o
 from cortex.ops.private import unshared
 from cortex.ops.private.files import BothFiles
 from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
-
-R = TypeVar("R", bound=Struct)
 
 # Meta keys that are not shared: a local path, the user's words, and links that are valid only in the private database.
 _PRIVATE_META = (
@@ -171,7 +169,7 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
     await scrub_erased(ctx)
 
 
-async def follow_shares(both: BothFiles, request: Request[R]) -> Request[R]:
+async def follow_shares[R: Struct](both: BothFiles, request: Request[R]) -> Request[R]:
     """Return the request with each erased private id replaced by the id that continues it, if there is one."""
     if name := get_fact_id(request):
         return structs.replace(request, id=await follow_share(both.ctx, name))

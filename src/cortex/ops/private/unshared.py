@@ -5,7 +5,6 @@ An agent stored such a fact in an outage, or it is private but was to replace a 
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -18,8 +17,6 @@ from cortex.ops.facts.write import NewFact, ReviseFact
 from cortex.ops.private.files import BothFiles
 from cortex.settings.project_detection import USER
 
-N = TypeVar("N", bound=NewFact)
-
 REVIEW_NOTE = "`cortex review` offers to share it."
 
 
@@ -27,13 +24,13 @@ def is_waiting(fact: Fact) -> bool:
     return fact.project != USER and UNSHARED_KEY in (fact.meta or ())
 
 
-def mark_unshared(fact: N, replaces: Iterable[str]) -> N:
+def mark_unshared[N: NewFact](fact: N, replaces: Iterable[str]) -> N:
     """Mark a new fact, and record the shared facts that it replaces once it is shared."""
     ids = list(dict.fromkeys([*list_deferred(fact.meta), *replaces]))
     return structs.replace(fact, meta={**(fact.meta or {}), UNSHARED_KEY: ids})
 
 
-async def inherit_mark(both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> N:
+async def inherit_mark[N: NewFact](both: BothFiles, fact: N, earlier_ids: Iterable[str]) -> N:
     """Mark a fact that is private only because it follows one that waits too, or follows a preference."""
     is_retyped = both.is_remote and fact.type is not None and not is_preference_type(fact.type)
     for fact_id in earlier_ids:

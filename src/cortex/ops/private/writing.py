@@ -126,7 +126,7 @@ async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactVie
     return add_notes(fact, notes)
 
 
-async def move(both: BothFiles, request: "MoveFact") -> StoredFact:
+async def move(both: BothFiles, request: MoveFact) -> StoredFact:
     """Move a fact within its database. Only `private share` publishes a private fact."""
     if await both.resolve_private(request.id):
         return _note_private(await unshared.drop_deferred(both, await both.private(request)))
@@ -138,7 +138,7 @@ async def move(both: BothFiles, request: "MoveFact") -> StoredFact:
     return await both.shared(request)
 
 
-async def unretract(both: BothFiles, request: "UnretractFact") -> StoredFact:
+async def unretract(both: BothFiles, request: UnretractFact) -> StoredFact:
     if await both.resolve_private(request.id):
         return _note_private(await both.private(request))
     if both.keeps_user and (await both.shared(ShowFact(id=request.id))).project == USER:
@@ -239,7 +239,7 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)
 
 
-async def rename_project(both: BothFiles, request: "RenameProject") -> "RenamedProject":
+async def rename_project(both: BothFiles, request: RenameProject) -> RenamedProject:
     from cortex.ops.facts.projects import add_summaries  # a store does not need it
 
     if not await both.ctx.database.read(lambda tx: projects.has_facts(tx, request.old)):

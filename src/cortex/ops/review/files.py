@@ -4,7 +4,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import TypeVar
 
 from cortex.errors import Unauthenticated, Unavailable
 from cortex.memory.gate.filters import Filters
@@ -16,8 +15,6 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.search.learned import fetch_named
 from cortex.ops.sources import Sources, open_sources
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -37,7 +34,7 @@ class ReviewFiles:
         """Check whether a database is the private one. A client of a remote server has only that one."""
         return self.contexts[file].settings.is_private_file
 
-    async def read(self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
+    async def read[T](self, projects: tuple[str, ...] | None, read: Callable[[RowReader], T]) -> T:
         """Call `read` on one snapshot of the databases, limited to these projects and the caller's project access."""
         sources = Sources(self.contexts)
         await sources.link_new_facts(embeds=False)

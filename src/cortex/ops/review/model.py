@@ -174,7 +174,7 @@ class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):
     ) = None
     gone: GoneNames | None = None
 
-    def narrow_to_pending(self, queue: ReviewQueue) -> "ListReview | None":
+    def narrow_to_pending(self, queue: ReviewQueue) -> ListReview | None:
         """Return a request for the kinds in which `queue` has pending items, or None if there are none."""
         kinds = [group.kind for group in queue.groups if group.pending and (not self.kinds or group.kind in self.kinds)]
         return structs.replace(self, kinds=kinds, limit=REVIEW_ITEMS_MAX) if kinds and not self.offset else None

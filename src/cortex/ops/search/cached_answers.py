@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct, structs
@@ -17,8 +17,6 @@ from cortex.ops.context import Context
 from cortex.ops.operation import encode_custom
 from cortex.ops.search.fact_query import OpenQuery
 from cortex.ops.search.search_plan import SearchPlan, speakers_changed
-
-R = TypeVar("R", bound=Struct)
 
 
 class CacheSlot:
@@ -52,14 +50,14 @@ class CacheSlot:
         self._key = msgspec.msgpack.encode((asked, visible, person, versions, environment), enc_hook=encode_custom)
         self._computed: CachedResult[Any] | None = None
 
-    async def find(self, kind: type[R], renew: Renew[R]) -> R | None:
+    async def find[R: Struct](self, kind: type[R], renew: Renew[R]) -> R | None:
         if not self._is_usable:
             return None
         cached: R | None = self._answers.get(self._key, self._projects, self._ctx.now())
         cached = cached or await self._answers.revalidate(self._key, self._projects, self._ctx.now, renew)
         return cached or await self._answers.get_shared(self._key, self._projects, self._ctx.now(), kind)
 
-    async def compute_once(self, compute: Callable[[], Awaitable[R]]) -> R:
+    async def compute_once[R: Struct](self, compute: Callable[[], Awaitable[R]]) -> R:
         """Run `compute`, or wait for an equal request on this event loop and take the result that it passes to `put`.
 
         Requests are equal only if they saw the same versions, so the result has every write that this caller may know
@@ -103,7 +101,7 @@ class CacheSlot:
         return self._request if self._projects is None else structs.replace(self._request, project=self._projects[0])
 
 
-def stamp_result(
+def stamp_result[R: Struct](
     answer: R, files: Sequence[FactSource], query: OpenQuery, plan: SearchPlan, now: str
 ) -> CachedResult[R]:
     """Add the versions of the snapshot that a result was read from, and the time at which it may change by itself."""

@@ -1,6 +1,6 @@
 """The query that search and recall have in common. Its filters are built once, for all sources."""
 
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
@@ -16,8 +16,6 @@ from cortex.ops import fields, spelling
 from cortex.ops.context import Context
 from cortex.ops.sources import Sources, find_included, open_sources
 
-R = TypeVar("R", bound=Struct)
-
 SearchWords = Annotated[str, Meta(description="What to look for, in plain words.", min_length=1)]
 
 
@@ -27,11 +25,11 @@ Mode = Annotated[
 ]
 
 
-class _QueryWords(fields.FilteredRequest[R], frozen=True):
+class _QueryWords[R: Struct](fields.FilteredRequest[R], frozen=True):
     query: SearchWords
 
 
-class FactQuery(_QueryWords[R], frozen=True, kw_only=True):
+class FactQuery[R: Struct](_QueryWords[R], frozen=True, kw_only=True):
     """The words, filters and times of a read."""
 
     query_field = "query"

@@ -9,9 +9,10 @@ from itertools import chain, groupby, pairwise
 from typing import Any, Protocol
 
 import msgspec
+from msgspec import Struct
 
 from cortex.base import limits
-from cortex.base.request_base import R, Request
+from cortex.base.request_base import Request
 from cortex.errors import Invalid, NotFound
 from cortex.memory.facts.application_data import HIDDEN_TAG
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
@@ -29,7 +30,7 @@ from cortex.ops.users.requests import UserExportPage
 class UserStore(Protocol):
     """The facts of one user: a context or a client that is confined to their project."""
 
-    def call(self, request: Request[R], /) -> Awaitable[R]:
+    def call[R: Struct](self, request: Request[R], /) -> Awaitable[R]:
         """Run a general request on these facts."""
 
 

@@ -3,10 +3,10 @@
 from typing import Annotated, Any, ClassVar, Literal
 
 import msgspec
-from msgspec import UNSET, Meta, UnsetType, structs
+from msgspec import UNSET, Meta, Struct, UnsetType, structs
 
 from cortex.base import limits
-from cortex.base.request_base import R, Request
+from cortex.base.request_base import Request
 from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_user_project
 from cortex.errors import Invalid
@@ -49,7 +49,7 @@ _MESSAGE_SCHEMA = {
 _Message = Annotated[Any, Meta(extra_json_schema={"anyOf": [{"type": "string"}, _MESSAGE_SCHEMA]})]
 
 
-class UserRequest(Request[R], frozen=True, kw_only=True):
+class UserRequest[R: Struct](Request[R], frozen=True, kw_only=True):
     """A request that runs in the project of one user, and reaches no other."""
 
     user: UserId
@@ -62,7 +62,7 @@ class UserRequest(Request[R], frozen=True, kw_only=True):
         return make_user_project(self.user, self.prefix)
 
 
-class NarrowedRequest(UserRequest[R], frozen=True, kw_only=True):
+class NarrowedRequest[R: Struct](UserRequest[R], frozen=True, kw_only=True):
     """A request with those fields of a `general` request that apply to a user."""
 
     general: ClassVar[type[Request[Any]]]
@@ -114,7 +114,7 @@ class StoreUserFact(NarrowedRequest[StoredFact], frozen=True, kw_only=True):
     compare: Compare | None = None
 
 
-class _UserRead(NarrowedRequest[R], frozen=True, kw_only=True):
+class _UserRead[R: Struct](NarrowedRequest[R], frozen=True, kw_only=True):
     types: fields.Types = []
     tags: fields.HasTags = []
     meta: fields.HasMeta | None = None

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from cortex.base import limits
 from cortex.db.connect import Tx
@@ -19,8 +18,6 @@ from cortex.votes.receipts import comparison
 from cortex.votes.receipts.comparison import OutsideEvidence, ReceiptPlace, ReceiptsChecked, SuspectReceipts
 from cortex.votes.receipts.reader import PlacedReceipt, ReceiptsReading
 from cortex.votes.receipts.receipt import AgentReceipt
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True)
@@ -57,7 +54,7 @@ class _UnreadError(Exception):
     """A local receipt file cannot be read. This is reported, and verification continues."""
 
 
-async def run_blocking(task: VoteTask, run: Callable[[], T]) -> T:
+async def run_blocking[T](task: VoteTask, run: Callable[[], T]) -> T:
     """Run a slow function without blocking a shared event loop.
 
     A background task (`nice`) calls the function directly, because it has its own loop in a daemon thread. A pool
@@ -158,7 +155,7 @@ class _ReceiptFile:
         finally:
             reading.close()
 
-    async def _read(self, run: Callable[[], T]) -> T:
+    async def _read[T](self, run: Callable[[], T]) -> T:
         try:
             return await run_blocking(self._task, run)
         except CortexError as error:

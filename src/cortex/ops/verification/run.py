@@ -5,7 +5,7 @@ import shlex
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
@@ -34,9 +34,6 @@ from cortex.votes.receipts.receipt_file import put_aside
 # The number of transactions logs that are compared with witnesses, newest first.
 WITNESSED_LOGS_MAX = 100
 
-Task = TypeVar("Task", bound=LedgerTask)
-Result = TypeVar("Result", bound=Struct)
-
 
 class VotesReport(VoteVerification, frozen=True, kw_only=True):
     """The report of a verification of the vote ledger."""
@@ -53,7 +50,7 @@ class VotesReport(VoteVerification, frozen=True, kw_only=True):
         return 3 if self.origin is None or self.unchecked else 0
 
 
-def build_task(ctx: Context, task_type: type[Task], **options: Any) -> Task:
+def build_task[Task: LedgerTask](ctx: Context, task_type: type[Task], **options: Any) -> Task:
     return task_type(
         database=str(ctx.database.path),
         home=str(ctx.settings.home),
@@ -63,7 +60,7 @@ def build_task(ctx: Context, task_type: type[Task], **options: Any) -> Task:
     )
 
 
-async def _run_task(
+async def _run_task[Task: LedgerTask, Result: Struct](
     ctx: Context, task: Task, size: int, verify: Callable[[Tx, Task, Progress], Result], result_type: type[Result]
 ) -> Result:
     """Verify a log of `size` entries, in a worker process if it would otherwise delay other callers."""

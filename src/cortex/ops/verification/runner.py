@@ -7,7 +7,6 @@ import signal
 import sys
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TypeVar
 
 import apsw
 import msgspec
@@ -29,8 +28,6 @@ WORKER_RETRY_MS = 1_000
 
 _LINE_BYTES_MAX = 64 << 20
 
-T = TypeVar("T", bound="LedgerTask")
-R = TypeVar("R", bound=Struct)
 
 # The verified state of a database that was never verified.
 NOTHING = VerifiedState(path="", logs=[])
@@ -87,7 +84,7 @@ def find_own_vkey(key: NodeKey, origin: str) -> str | None:
         return None
 
 
-async def run_in_worker(module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
+async def run_in_worker[R: Struct](module: str, task: LedgerTask, result: type[R], progress: Progress) -> R:
     process = await asyncio.create_subprocess_exec(
         *build_python_command("-m", module), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
         limit=_LINE_BYTES_MAX,
@@ -143,7 +140,7 @@ def escape_surrogates(text: str) -> str:
     return text.encode("utf-8", "backslashreplace").decode()
 
 
-def run_worker(task_type: type[T], run: Callable[[Tx, T, Progress], Struct]) -> None:
+def run_worker[T: "LedgerTask"](task_type: type[T], run: Callable[[Tx, T, Progress], Struct]) -> None:
     """Run as the worker: read a task from stdin, and write progress lines and one result to stdout."""
 
     def send(message: dict[str, object]) -> None:

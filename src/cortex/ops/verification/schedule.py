@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base import limits, times
 from cortex.base.system import file_lock, private_files
@@ -35,7 +35,6 @@ WATCH_LOOK_SECONDS = 60
 WATCH_STOP_SECONDS = 1
 WATCH_PAUSE_SECONDS_MAX = 3_600
 
-T = TypeVar("T")
 
 logger = logging.getLogger("cortex.ledger")
 
@@ -178,10 +177,10 @@ class VerificationScheduler:
     def _update_witness(self, runner: asyncio.Runner, target: WitnessTarget) -> None:
         database = self._context.database
 
-        def read(run: Callable[[Tx], T], /) -> T:
+        def read[T](run: Callable[[Tx], T], /) -> T:
             return runner.run(database.read(run))
 
-        def write(run: Callable[[Tx], T], /) -> T:
+        def write[T](run: Callable[[Tx], T], /) -> T:
             return runner.run(database.write(run))
 
         try:

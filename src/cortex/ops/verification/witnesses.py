@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Literal, Protocol, TypeVar
+from typing import Annotated, Literal, Protocol
 
 from msgspec import Meta, Struct, structs
 
@@ -21,9 +21,6 @@ from cortex.ledger.witnesses.client import WitnessTarget
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.votes import log as logs
-
-T = TypeVar("T")
-Head = TypeVar("Head", bound=Struct)
 
 LogName = Literal["transactions", "votes"]
 Code = Literal["ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN"]
@@ -68,7 +65,7 @@ class StoredCheckpoint:
 class InTransaction(Protocol):
     """A callable that runs a function in a transaction and waits for its result."""
 
-    def __call__(self, run: Callable[[Tx], T], /) -> T: ...
+    def __call__[T](self, run: Callable[[Tx], T], /) -> T: ...
 
 
 def list_witnesses(settings: Settings) -> list[WitnessTarget]:
@@ -122,7 +119,7 @@ def submit_checkpoint(
     return WitnessResult(witness=name, outcome="cosigned" if reply.lines else "kept")
 
 
-async def attest_head(
+async def attest_head[Head: Struct](
     ctx: Context, head: Head, stored: StoredCheckpoint, *, witness: bool | None, timestamped: bool
 ) -> Head:
     results = await ask_witnesses(ctx, stored, wanted=witness)
@@ -137,10 +134,10 @@ async def ask_witnesses(ctx: Context, stored: StoredCheckpoint, *, wanted: bool 
         raise Invalid("no witnesses are configured", "set `witnesses`, see docs/guides/verify.md")
     loop = asyncio.get_running_loop()
 
-    def read(run: Callable[[Tx], T], /) -> T:
+    def read[T](run: Callable[[Tx], T], /) -> T:
         return asyncio.run_coroutine_threadsafe(ctx.database.read(run), loop).result()
 
-    def write(run: Callable[[Tx], T], /) -> T:
+    def write[T](run: Callable[[Tx], T], /) -> T:
         return asyncio.run_coroutine_threadsafe(ctx.database.write(run), loop).result()
 
     return list(

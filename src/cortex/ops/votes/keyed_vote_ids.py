@@ -2,7 +2,7 @@
 
 import hashlib
 import uuid
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -11,8 +11,6 @@ from cortex.db.database import Database
 from cortex.ops.operation import Request
 from cortex.ops.votes.ballots import CastVote, CastVotes
 from cortex.ops.votes.vote_checker import NewVote
-
-V = TypeVar("V", bound=NewVote)
 
 _EXPIRED = "SELECT 1 FROM vote_ledger WHERE event_id = ? AND timestamp <= ?"
 
@@ -28,7 +26,7 @@ async def add_vote_ids(database: Database, request: Request[Any], key: str, expi
     return request
 
 
-def _add_id(tx: Tx, vote: V, key: str, expired_at: str) -> V:
+def _add_id[V: NewVote](tx: Tx, vote: V, key: str, expired_at: str) -> V:
     if vote.vote_id is not None or vote.ballot is not None:
         return vote
     vote_id = _hash_to_id(key)

@@ -20,7 +20,7 @@ def describe_custody(custody: str | None, separator: str = ", ") -> str:
     return separator + _CUSTODY[custody] if custody in _CUSTODY else ""
 
 
-def describe_weight(vote: "CountedVote | ShownVote") -> str:
+def describe_weight(vote: CountedVote | ShownVote) -> str:
     if vote.vote == 0:
         return "no longer counts"
     if vote.why_zero is not None:
@@ -28,7 +28,7 @@ def describe_weight(vote: "CountedVote | ShownVote") -> str:
     return f"weight {vote.weight:.3f} (contributes {vote.contribution:+.3f})"
 
 
-def describe_verdict(tally: "Tally") -> str:
+def describe_verdict(tally: Tally) -> str:
     resolved = " (resolved)" if tally.resolved else ""
     # The linear rule does not use the sum of the weights.
     total = "" if tally.rule == "linear" else f"  sum {tally.sigma:+.3f}"
@@ -43,7 +43,7 @@ def list_pending(missing: list[str], due: str | None = None) -> Iterator[str]:
         yield f"if the verdict holds, it affects the voters' reputation at {due}"
 
 
-def list_omissions(page: "FactVotes", more_hint: str) -> Iterator[str]:
+def list_omissions(page: FactVotes, more_hint: str) -> Iterator[str]:
     """Yield the lines below a list of votes. `more_hint` says how to get the rest of a long list."""
     if not page.votes:
         yield "  no votes on this revision" if page.earlier else "  no votes yet"

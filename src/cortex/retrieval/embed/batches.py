@@ -1,21 +1,18 @@
 """Embedding in batches that the embedder accepts, so that one refused text does not hold back the others."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Generic, TypeVar
 
 from cortex.base import limits
 from cortex.base.providers.causes import ProviderError
 from cortex.base.providers.retries import BatchSplitter
 from cortex.errors import CortexError
 
-V = TypeVar("V")
-
 TEST_TEXT = "is there an embedder?"
 # The batch size after a larger batch has timed out. A slow server would otherwise never finish one.
 SLOW_EMBEDDER_BATCH = 8
 
 
-class BatchEmbedder(Generic[V]):
+class BatchEmbedder[V]:
     """Passes texts to `embed` with a prefix, and remembers how many it accepts at once. Threads may share it."""
 
     def __init__(

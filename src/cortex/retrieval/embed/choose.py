@@ -81,7 +81,7 @@ def explain_missing_runtime() -> str | None:
     )
 
 
-def open_embedder(settings: Settings) -> "Embedder":
+def open_embedder(settings: Settings) -> Embedder:
     """Load the configured embedder. Raises Unavailable if there is none, and NotFound or Corrupt for a bad model."""
     if settings.embedder_kind == "local":
         return _open_local(settings)
@@ -101,7 +101,7 @@ def open_embedder(settings: Settings) -> "Embedder":
     )
 
 
-def open_reranker(settings: Settings) -> "Reranker":
+def open_reranker(settings: Settings) -> Reranker:
     """Load the reranker. Raises Unavailable if it is missing or too large, and Corrupt if it was altered."""
     if (why := explain_unusable(settings, RERANKER)) is not None:
         raise Unavailable(why)
@@ -125,7 +125,7 @@ def explain_too_big(settings: Settings, model: LocalModel) -> str | None:
     )
 
 
-def _open_local(settings: Settings) -> "Embedder":
+def _open_local(settings: Settings) -> Embedder:
     model = model_files.get_configured_model(settings)
     if (why := explain_missing_runtime()) is not None:
         raise Unavailable(why)
@@ -134,7 +134,7 @@ def _open_local(settings: Settings) -> "Embedder":
     return _open_model(settings, model_files.locate_model(settings), model)
 
 
-def load_model(folder: Path, model: LocalModel) -> "Embedder":
+def load_model(folder: Path, model: LocalModel) -> Embedder:
     """Load a local model into this process. Raises NotFound, Corrupt or Unavailable."""
     with _explain_load_errors():
         from cortex.retrieval.embed.local import LocalEmbedder  # it loads onnxruntime
@@ -154,7 +154,7 @@ def share_resident_model(*, may_start: bool = True) -> None:
     A background process must pass `may_start=False`, since starting the resident process would undo `cortex stop`.
     """
 
-    def open_shared(settings: Settings, folder: Path, model: LocalModel) -> "Embedder":
+    def open_shared(settings: Settings, folder: Path, model: LocalModel) -> Embedder:
         from cortex.base import resident  # imported lazily: needed only for embedding
 
         if not (resident.is_enabled(settings) and model_files.is_installed(folder, model)):

@@ -166,7 +166,7 @@ def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, p
 
 
 def _watch(
-    process: "subprocess.Popen[bytes]",
+    process: subprocess.Popen[bytes],
     source: Source,
     model: LocalModel,
     folder: Path,
@@ -190,7 +190,7 @@ def _watch(
             return
 
 
-def _kill(process: "subprocess.Popen[bytes]") -> None:
+def _kill(process: subprocess.Popen[bytes]) -> None:
     if process.poll() is not None:
         return
     if sys.platform != "win32":

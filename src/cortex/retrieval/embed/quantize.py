@@ -14,7 +14,7 @@ import math
 import os
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, BinaryIO, TypeAlias
+from typing import Any, BinaryIO
 
 import msgspec
 import numpy as np
@@ -26,7 +26,7 @@ from cortex.retrieval.embed.model_files import ENGLISH, LocalModel
 
 MODEL_HEADER_BYTES_MAX = 1 << 20
 
-Array: TypeAlias = NDArray[Any]
+type Array = NDArray[Any]
 
 WIDTH = 384
 INNER = 1536
@@ -101,7 +101,7 @@ def convert(source: Path, target: Path, model: LocalModel = ENGLISH) -> str:
     return digest.hexdigest()
 
 
-def _fill(file: BinaryIO, tensor: Tensor, parts: Iterator[Array], digest: "hashlib._Hash") -> None:
+def _fill(file: BinaryIO, tensor: Tensor, parts: Iterator[Array], digest: hashlib._Hash) -> None:
     end = tensor.offset + tensor.bytes
     while file.tell() < end:
         part = np.ascontiguousarray(next(parts))
@@ -135,7 +135,7 @@ def _describe_norm(name: str) -> Iterator[tuple[str, str, tuple[int, ...]]]:
     yield f"{name}.shift", "float32", (WIDTH,)
 
 
-def _convert_tensors(source: "_Source", model: LocalModel) -> Iterator[Array]:
+def _convert_tensors(source: _Source, model: LocalModel) -> Iterator[Array]:
     """Yield the data for `_describe_tensors`, in order. The largest tensor comes in blocks, to save memory."""
     words = source.read_tensor("embeddings.word_embeddings.weight", model.words, WIDTH)
     blocks = [words[at : at + _ROWS_AT_ONCE] for at in range(0, model.words, _ROWS_AT_ONCE)]
@@ -161,7 +161,7 @@ def _convert_tensors(source: "_Source", model: LocalModel) -> Iterator[Array]:
             yield source.read_tensor(f"{origin}.bias", outputs)
 
 
-def _convert_matrix(source: "_Source", origins: list[str], inputs: int, outputs: int) -> Iterator[Array]:
+def _convert_matrix(source: _Source, origins: list[str], inputs: int, outputs: int) -> Iterator[Array]:
     each = outputs // len(origins)
     rows = np.concatenate([source.read_tensor(f"{origin}.weight", each, inputs) for origin in origins])
     scales = _compute_scales(rows, _MATRIX_CODE)
@@ -170,7 +170,7 @@ def _convert_matrix(source: "_Source", origins: list[str], inputs: int, outputs:
     yield np.concatenate([source.read_tensor(f"{origin}.bias", each) for origin in origins])
 
 
-def _read_norm(source: "_Source", origin: str) -> Iterator[Array]:
+def _read_norm(source: _Source, origin: str) -> Iterator[Array]:
     yield source.read_tensor(f"{origin}.weight", WIDTH)
     yield source.read_tensor(f"{origin}.bias", WIDTH)
 

@@ -11,7 +11,7 @@ than vector search alone. `scores` puts more there.
 
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from msgspec import Struct
 
@@ -19,9 +19,9 @@ from cortex.base import limits
 
 C = 5
 
-ListName: TypeAlias = Literal["text", "text-window", "vector", "vector-window"]
-Fusion: TypeAlias = Literal["scores", "rrf"]
-Ranked: TypeAlias = Sequence[tuple[int, float]]
+ListName = Literal["text", "text-window", "vector", "vector-window"]
+type Fusion = Literal["scores", "rrf"]
+Ranked = Sequence[tuple[int, float]]
 
 # In a vector list shorter than this, even the last result gets a score above 0.
 SHORT = 10

@@ -66,8 +66,8 @@ class GraphInput:
     embedder: int
     epoch: bytes
     forgotten: int
-    ids: "NDArray[np.int64]"
-    signs: "NDArray[np.uint64]"
+    ids: NDArray[np.int64]
+    signs: NDArray[np.uint64]
 
 
 def is_installed() -> bool:
@@ -112,7 +112,7 @@ class HnswGraph:
         self._buffer = buffer  # keeps the index's memory alive
         self._lock = threading.Lock()
 
-    def find_closest(self, bits: "NDArray[np.uint64]", limit: int) -> "NDArray[np.int64] | None":
+    def find_closest(self, bits: NDArray[np.uint64], limit: int) -> NDArray[np.int64] | None:
         with self._lock:
             if self._index is None:
                 return None
@@ -352,13 +352,13 @@ def _read_identity(path: Path) -> str:
     return f"{status.st_ino} {status.st_size} {status.st_mtime_ns} {status.st_ctime_ns}"
 
 
-def _map_file(path: Path) -> "mmap.mmap | bytes":
+def _map_file(path: Path) -> mmap.mmap | bytes:
     """Memory-map a file. On Windows, read it instead, because a mapped file cannot be deleted there."""
     with path.open("rb") as file:
         return file.read() if os.name == "nt" else mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
 
-def _compute_digest(data: "mmap.mmap | bytes") -> bytes:
+def _compute_digest(data: mmap.mmap | bytes) -> bytes:
     return hashlib.blake2b(data, digest_size=16).digest()
 
 

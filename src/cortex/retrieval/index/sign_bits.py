@@ -101,7 +101,7 @@ class SignBits:
         places = np.flatnonzero(self._projects[: self._count] >= 0)
         return self._ids[places], np.ascontiguousarray(self._columns[:, places].T)
 
-    def compact(self) -> "SignBits":
+    def compact(self) -> SignBits:
         """If many vectors were removed, return a copy without them. Otherwise return `self`."""
         live = np.flatnonzero(self._projects[: self._count] >= 0)
         if self._count - len(live) < max(_START, self._count // _SPARSE):

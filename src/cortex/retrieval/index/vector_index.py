@@ -14,7 +14,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -44,9 +44,9 @@ SIDECAR_CANDIDATES_MIN = 1_000
 SIDECAR_CANDIDATES_ONE_IN = 1_000
 SIDECAR_SHARE_ONE_IN = 4
 
-Query: TypeAlias = NDArray[np.float32]
+type Query = NDArray[np.float32]
 # A row holds the revision ID, the passage's start and end, the scale and the quantised vector.
-_Row: TypeAlias = list[Any]
+type _Row = list[Any]
 # The memory overhead of a cached row, excluding its codes.
 _ROW_BYTES = 250
 _SOUND_VECTORS = (
@@ -340,7 +340,7 @@ class VectorIndex:
         rows = self._read_rows(tx, ids.tolist())
         return _filter_hits(tx, _rank_revisions(rows, query, each_passage=False), depth, narrow)
 
-    def _read_rows(self, tx: Tx, ids: list[int]) -> list["_Row"]:
+    def _read_rows(self, tx: Tx, ids: list[int]) -> list[_Row]:
         # The cache may be newer than the snapshot, so use it only if both are at the same commit.
         cache = self._rows if query_integer(tx, "SELECT change_seq FROM file_state") == self._seen else {}
         if None not in (cached := list(map(cache.get, sorted(ids)))):
@@ -357,7 +357,7 @@ class VectorIndex:
             known = dict(sorted((known | fetched).items()))
         return list(known.values())
 
-    def _cache_rows(self, tx: Tx, rows: dict[int, "_Row"]) -> None:
+    def _cache_rows(self, tx: Tx, rows: dict[int, _Row]) -> None:
         """Cache rows for later searches, unless they come from an old snapshot that may contain forgotten facts."""
         with self._lock:
             max_rows = VECTOR_ROWS_KEPT_BYTES // (_ROW_BYTES + self._dimension)

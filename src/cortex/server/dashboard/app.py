@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class Dashboard:
     """The handler for all paths that no other component serves. Create it on the event loop that runs it."""
 
-    def __init__(self, app: App, authenticator: Authenticator, login: "Login | None" = None) -> None:
+    def __init__(self, app: App, authenticator: Authenticator, login: Login | None = None) -> None:
         self._login = login
         self._app = app
         self._authenticator = authenticator
@@ -34,7 +34,7 @@ class Dashboard:
                 self._pages = await asyncio.to_thread(self._load)
         await self._pages(scope, receive, send)
 
-    def _load(self) -> "DashboardRoutes":
+    def _load(self) -> DashboardRoutes:
         from cortex.server.dashboard.login import KeyLogin
         from cortex.server.dashboard.routes import DashboardRoutes
 

@@ -29,7 +29,7 @@ class TimeScale:
     end: datetime
 
     @classmethod
-    def from_times(cls, stored: Iterable[str | None], *, margin: float = 0.0) -> "TimeScale":
+    def from_times(cls, stored: Iterable[str | None], *, margin: float = 0.0) -> TimeScale:
         """Build a scale that covers all the times. `margin` is the fraction of the range to add at each end."""
         known = [times.parse(at) for at in stored if at is not None and times.is_stored(at)]
         first = min(known)

@@ -1,7 +1,5 @@
 """The author, scope and text of a fact on every page. A server hides the prompts in the text."""
 
-from typing import TypeVar
-
 from cortex.memory.facts import lookup, team
 from cortex.memory.gate import scopes
 from cortex.memory.gate.browsing import find_file
@@ -9,8 +7,6 @@ from cortex.memory.model import Fact
 from cortex.memory.sessions import kept_sessions, session_turns, turns
 from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
-
-F = TypeVar("F", bound=Fact)
 
 
 def name_author(fact: Fact) -> str:
@@ -36,12 +32,12 @@ def describe_scope(fact: Fact) -> str:
     return scopes.describe_scope(fact) or "applies everywhere"
 
 
-def hide_prompts(request: PageRequest, fact: F) -> F:
+def hide_prompts[F: Fact](request: PageRequest, fact: F) -> F:
     """Remove the user's words from a saved session on a server. Those from other machines may have some."""
     return fact if request.is_local else session_turns.hide_prompts(fact)
 
 
-def hide_all_prompts(request: PageRequest, facts: list[F]) -> list[F]:
+def hide_all_prompts[F: Fact](request: PageRequest, facts: list[F]) -> list[F]:
     return [hide_prompts(request, fact) for fact in facts]
 
 

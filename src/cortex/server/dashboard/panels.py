@@ -2,16 +2,13 @@
 
 import logging
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from cortex.errors import CortexError, Internal
 
 logger = logging.getLogger("cortex.dashboard")
 
-T = TypeVar("T")
 
-
-async def read_panel(reading: Awaitable[T]) -> T | CortexError:
+async def read_panel[T](reading: Awaitable[T]) -> T | CortexError:
     """Return a panel's content or its error, so that the other panels still load if the database is damaged."""
     try:
         return await reading

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
 from msgspec import Struct
@@ -36,7 +36,6 @@ FACT_FORM_BYTES_MAX = 6 * limits.CONTENT_BYTES_MAX + FORM_BYTES_MAX
 
 _NUMBER_DIGITS_MAX = 15
 
-R = TypeVar("R", bound=Struct)
 # Writes a fact to the team files of the clone in which `cortex ui` runs, and returns notes for the user.
 TeamSharer = Callable[[str], list[str]]
 
@@ -80,7 +79,7 @@ class PageRequest:
         """The server that this page reads, if any."""
         return self.find_connection(self.context.caller.project)
 
-    async def call(self, request: Request[R]) -> R:
+    async def call[R: Struct](self, request: Request[R]) -> R:
         return await self.app.call(request, context=self._choose_context(request))
 
     def _choose_context(self, request: Struct) -> Context:
@@ -89,7 +88,7 @@ class PageRequest:
             return hide_app_users(self.context)
         return self.context
 
-    async def call_for_display(self, request: Request[R]) -> R:
+    async def call_for_display[R: Struct](self, request: Request[R]) -> R:
         """Call a read that may leave out an absent server. The page then says so. Never cache the result."""
         with PartialRead(require_operation(request)) as reading:
             response = await self.call(request)
@@ -97,7 +96,7 @@ class PageRequest:
             self.outages.append(reading.outage)
         return response
 
-    async def call_cached(self, request: Request[R]) -> R:
+    async def call_cached[R: Struct](self, request: Request[R]) -> R:
         """Call an operation through the slow query cache. Never use this for fact texts: `forget` does not clear it."""
         return await self.kept.answer(self.context.caller, request, self.call)
 

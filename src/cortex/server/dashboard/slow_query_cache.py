@@ -3,7 +3,7 @@
 import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -16,8 +16,6 @@ ENTRIES_MAX = 200
 # Results go stale even without a commit, because facts expire and cited code changes.
 UNCHANGED_SECONDS = 60
 
-R = TypeVar("R", bound=Struct)
-
 
 class SlowQueryCache:
     """A cache that keeps a result for REUSE_FACTOR times its computation time. Use it on one event loop."""
@@ -26,7 +24,7 @@ class SlowQueryCache:
         # Maps a request and the caller's access to the expiry, result, creation time and data version.
         self._entries: OrderedDict[tuple[Any, ...], tuple[float, Any, float, object]] = OrderedDict()
 
-    async def answer(
+    async def answer[R: Struct](
         self, caller: Caller, request: Request[R], ask: Callable[[Request[R]], Awaitable[R]], version: object = None
     ) -> R:
         """Return the result of `ask`, or a recent result for a caller with the same rights.

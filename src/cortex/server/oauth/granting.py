@@ -5,7 +5,7 @@ import secrets
 import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from typing import Literal, TypeVar, cast
+from typing import Literal, cast
 
 from mcp.shared.auth import OAuthToken
 from msgspec import Struct, structs
@@ -38,8 +38,6 @@ _PREFIX = "ctx_"
 _FAMILY_CHARS = 24
 
 _DASHBOARD_ID = ""
-
-T = TypeVar("T")
 
 
 class Consent(Struct, frozen=True, array_like=True):
@@ -211,7 +209,7 @@ class Grantor:
         grants.save_token(tx, grant.id, hash_secret(token), scope, expires_at)
         return expires_at
 
-    async def _recheck(self, grant: OAuthGrant, issue: Callable[[Tx, OAuthGrant], T]) -> T:
+    async def _recheck[T](self, grant: OAuthGrant, issue: Callable[[Tx, OAuthGrant], T]) -> T:
         """Check the grant's person or API key. Then apply today's rules and `issue` in one transaction."""
         person = None if grant.person_id is None else await self._ask_provider(grant)
 
@@ -247,7 +245,7 @@ class Grantor:
     def _seal_state(self, state: bytes | None) -> bytes | None:
         return None if state is None else self.sealer.seal(ProviderState(state)).encode()
 
-    async def _change(self, grant_id: str, change: Callable[[Tx, OAuthGrant], T]) -> T:
+    async def _change[T](self, grant_id: str, change: Callable[[Tx, OAuthGrant], T]) -> T:
         """Run a write on a grant, unless it has ended in the meantime."""
 
         def run(tx: Tx) -> T:

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import cached_property
 from http import HTTPStatus
-from typing import Any, TypeVar
+from typing import Any
 
 import httpx2
 import msgspec
@@ -61,7 +61,6 @@ _FAULT_HINTS = {
 # Such as AADSTS50057 from Entra, or MSIS9615 from AD FS.
 _VENDOR_CODE = re.compile(r"[A-Z][A-Z0-9]{1,9}[0-9]{3,8}[A-Z]?\b")
 
-T = TypeVar("T")
 Claims = dict[str, Any]
 
 
@@ -339,7 +338,7 @@ class IdentityProvider:
         return httpx2.Response(response.status_code, content=body)
 
 
-def _decode(response: httpx2.Response, kind: type[T], endpoint: str, *error_statuses: int) -> T:
+def _decode[T](response: httpx2.Response, kind: type[T], endpoint: str, *error_statuses: int) -> T:
     """Parse a JSON response whose status is 200 or one of `error_statuses`."""
     fault = f"the identity provider's {endpoint} endpoint returned HTTP {response.status_code}"
     if response.status_code not in {HTTPStatus.OK, *error_statuses}:

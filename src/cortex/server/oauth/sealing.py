@@ -5,7 +5,6 @@ import hmac
 import secrets
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -15,8 +14,6 @@ from nacl.secret import Aead
 from cortex.base.system import files
 from cortex.errors import Conflict, Corrupt, Unavailable
 from cortex.settings import Settings
-
-S = TypeVar("S", bound=Struct)
 
 
 class Sealer:
@@ -32,7 +29,7 @@ class Sealer:
     def seal(self, value: Struct) -> str:
         return _encode(self._cipher.encrypt(msgspec.msgpack.encode(value), type(value).__name__.encode()))
 
-    def unseal(self, sealed: str, kind: type[S]) -> S | None:
+    def unseal[S: Struct](self, sealed: str, kind: type[S]) -> S | None:
         """Return the value, or None if this server did not seal it as a `kind`."""
         try:
             encrypted = base64.urlsafe_b64decode(f"{sealed}==")

@@ -32,7 +32,7 @@ class RequestObserver:
             await self._observe_websocket(info, scope, receive, send)
             return
 
-        def send_with_request_id(message: Message) -> "Awaitable[None]":
+        def send_with_request_id(message: Message) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 info.status = message["status"]
                 # Copy the message, because a cached response may reuse it.

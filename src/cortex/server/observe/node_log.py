@@ -53,7 +53,7 @@ def log_to(settings: Settings, stream: TextIO | None = None) -> Iterator[None]:
 class _DroppingQueueHandler(QueueHandler):
     """A queue handler that drops records while the queue is full, and reports their number in the next record."""
 
-    def __init__(self, waiting: "queue.Queue[Any]") -> None:
+    def __init__(self, waiting: queue.Queue[Any]) -> None:
         super().__init__(waiting)
         self._dropped = 0
 

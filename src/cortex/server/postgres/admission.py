@@ -5,7 +5,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.errors import CortexError, Unavailable
@@ -22,8 +22,6 @@ USER_REQUESTS_MAX = 32
 USER_THREADS_MAX = 2
 LOOKUPS_WAITING_MAX = 256
 LOOKUP_CONNECTIONS_MAX = 4
-
-T = TypeVar("T")
 
 
 class OverloadError(Exception):
@@ -49,7 +47,7 @@ class Lookups:
             raise OverloadError
         return self._admission.admit(await self.run(partial(api_keys.find_access, hashed=hashed)))
 
-    async def run(self, query: Callable[[Connections], T], seconds: int = CONNECT_SECONDS) -> T:
+    async def run[T](self, query: Callable[[Connections], T], seconds: int = CONNECT_SECONDS) -> T:
         self._waiting += 1
         try:
             async with asyncio.timeout(seconds):
@@ -85,7 +83,7 @@ class RequestQueue:
     def is_full(self) -> bool:
         return self._size >= POSTGRES_REQUESTS_MAX
 
-    async def run_in_turn(self, name: str, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def run_in_turn[T](self, name: str, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Run work after the other requests with this name. Raises OverloadError.
 
         The work's thread cannot be interrupted, so it keeps its turn even if the client leaves.

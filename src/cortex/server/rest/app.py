@@ -128,7 +128,7 @@ class Rest(RestBase):
         return RouteTable(build_routes(load_operations()[len(MEMORY_OPERATIONS) :]))
 
     @cached_property
-    def _sync(self) -> "SyncRoute":
+    def _sync(self) -> SyncRoute:
         from cortex.server.rest.sync import SyncRoute  # imported late, as only a hub with devices needs it
 
         return SyncRoute()

@@ -13,7 +13,7 @@ import time
 import typing
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -29,7 +29,6 @@ TABLE_BYTES_MAX = 4 << 20
 # A worker that has not reported for this long is stuck, stopping or dead.
 SILENT_SECONDS = 0.3
 
-V = TypeVar("V")
 
 _RAM_FOLDER = "/dev/shm"  # noqa: S108 - the file has no name  # nosec B108
 _TABLES: tuple[TableName, ...] = typing.get_args(TableName)
@@ -76,10 +75,10 @@ class SharedMemory(ServerState):
         self._handle = handle
         self._bytes = mmap.mmap(handle, 0)
 
-    def open_table(self, name: TableName, kind: type[V]) -> Table[V]:
+    def open_table[V](self, name: TableName, kind: type[V]) -> Table[V]:
         return _SharedTable(self._open_region(_TABLES.index(name)), kind)
 
-    def open_worker_region(self, number: int) -> "Region":
+    def open_worker_region(self, number: int) -> Region:
         return self._open_region(len(_TABLES) + number)
 
     def open_result_exchange(self) -> ResultExchange:
@@ -98,7 +97,7 @@ class SharedMemory(ServerState):
     def read_report_time(self, number: int) -> float:
         return WorkerReport._make(_REPORT.unpack_from(self._bytes, number * _REPORT.size)).at
 
-    def _open_region(self, index: int) -> "Region":
+    def _open_region(self, index: int) -> Region:
         return Region(self._handle, self._bytes, _locate_region(index))
 
     @contextmanager
@@ -157,7 +156,7 @@ class Region:
         return slice(start, start + int.from_bytes(self._memory[start - _LENGTH_BYTES : start]))
 
 
-class _SharedTable(Generic[V]):
+class _SharedTable[V]:
     def __init__(self, region: Region, kind: type[V]) -> None:
         self._region = region
         self._decoder = msgspec.msgpack.Decoder(dict[str, kind])  # type: ignore[valid-type]

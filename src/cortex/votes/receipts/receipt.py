@@ -62,12 +62,12 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
         return (decoded.event, decoded.idx) == (self.ballot, self.idx)
 
     @classmethod
-    def from_leaf(cls, leaf: bytes, promise: str | None = None, proof: str | None = None) -> "AgentReceipt":
+    def from_leaf(cls, leaf: bytes, promise: str | None = None, proof: str | None = None) -> AgentReceipt:
         decoded = _leaves.decode(leaf)
         text = leaf.decode()
         return cls(ballot=decoded.event, sig=decoded.sigs[0], idx=decoded.idx, leaf=text, promise=promise, proof=proof)
 
-    def merge_earlier(self, before: "AgentReceipt") -> "AgentReceipt":
+    def merge_earlier(self, before: AgentReceipt) -> AgentReceipt:
         """Fill in gaps from an earlier receipt of the same ballot.
 
         The reason is always carried over, but the promise and proof only if the entry is the same.
@@ -88,10 +88,10 @@ class AgentReceipt(Struct, frozen=True, forbid_unknown_fields=True):
     def has_reason_for(self, fact: str) -> bool:
         return self.ballot.get("fact") == fact and self.reason is not UNSET
 
-    def without_reason(self, fact: str) -> "AgentReceipt":
+    def without_reason(self, fact: str) -> AgentReceipt:
         return msgspec.structs.replace(self, reason=UNSET, salt=UNSET) if self.has_reason_for(fact) else self
 
-    def with_reason(self, reason: str | None, salt: bytes | None) -> "AgentReceipt":
+    def with_reason(self, reason: str | None, salt: bytes | None) -> AgentReceipt:
         if reason is None or salt is None:
             return self
         return msgspec.structs.replace(self, reason=reason, salt=salt.hex())

@@ -63,7 +63,7 @@ def read(path: Path) -> Iterator[AgentReceipt]:
 
 
 @contextmanager
-def open_receipts(path: Path, odd: list[Corrupt] | None = None) -> Iterator["ReceiptsFile | None"]:
+def open_receipts(path: Path, odd: list[Corrupt] | None = None) -> Iterator[ReceiptsFile | None]:
     """Open a snapshot of the file for reading. Yield None if it is missing.
 
     If `odd` is a list, invalid lines are skipped and their errors are appended to it.

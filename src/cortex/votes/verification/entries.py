@@ -190,7 +190,7 @@ def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
         and columns[16] == (walk.head, *stored[:-1])
         and columns[0] == tuple(range(walk.next + 1, walk.next + 1 + len(rows)))
         and walk.ts <= times[0]
-        and all(map(operator.le, times, times[1:]))
+        and all(map(operator.le, times, times[1:], strict=False))
         and _TIMES.fullmatch("\n".join(times) + "\n") is not None
         and set(columns[15]) == {events.VERSION}
     )

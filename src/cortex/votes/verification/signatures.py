@@ -121,7 +121,7 @@ def _appears_before(tx: Tx, event_id: str, start: int) -> bool:
     return row is not None
 
 
-def _find_duplicate_ids(tx: Tx, ids: "array[int]", numbers: "array[int]") -> Iterator[tuple[int, str]]:
+def _find_duplicate_ids(tx: Tx, ids: array[int], numbers: array[int]) -> Iterator[tuple[int, str]]:
     """Yield the rows whose id appears in an earlier row. Use no index, since a tampered one could hide rows."""
     # Sort in parts. A single sort would use more memory than any other step of the verification.
     parts = 1 + len(ids) // EVENT_IDS_SORTED

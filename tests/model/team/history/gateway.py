@@ -23,7 +23,7 @@ class Exchange:
 
 
 class _Forwarder(BaseHTTPRequestHandler):
-    server: "Gateway"
+    server: Gateway
     protocol_version = "HTTP/1.1"
     disable_nagle_algorithm = True
 

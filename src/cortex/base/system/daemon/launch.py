@@ -29,7 +29,7 @@ POLL_SECONDS = 0.02
 WaitCheck = Callable[[], None]
 
 
-def await_greeting(address_file: Path, check: WaitCheck) -> "tuple[Channel, Greeting] | None":
+def await_greeting(address_file: Path, check: WaitCheck) -> tuple[Channel, Greeting] | None:
     """Connect and wait for the greeting. Return None if no process accepts the connection. Raises OSError."""
     if (connection := channel.connect(address_file)) is None:
         return None
@@ -42,7 +42,7 @@ def await_greeting(address_file: Path, check: WaitCheck) -> "tuple[Channel, Gree
     return connection, greeting
 
 
-def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
+def receive(connection: Channel, check: WaitCheck) -> bytes | None:
     """Wait for the next message. Return None if the process has exited."""
     try:
         while not connection.poll(POLL_SECONDS):
@@ -52,7 +52,7 @@ def receive(connection: "Channel", check: WaitCheck) -> bytes | None:
         return None
 
 
-def stop_process(connection: "Channel", check: WaitCheck) -> None:
+def stop_process(connection: Channel, check: WaitCheck) -> None:
     with closing(connection), suppress(OSError):  # the process has already exited
         connection.send_bytes(STOP_ORDER)
         receive(connection, check)
@@ -86,7 +86,7 @@ def limit_wait(
     return check
 
 
-def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = False) -> "Popen[bytes]":
+def spawn_detached(files: DaemonFiles, command: Sequence[str], *, piped: bool = False) -> Popen[bytes]:
     """Start a process that does not share this one's terminal, process group or working directory.
 
     Its standard input is a pipe if `piped`, and otherwise empty.

@@ -7,7 +7,7 @@ import tomllib
 from collections import defaultdict
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from functools import cache, partial
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.index.view import IndexedTree
@@ -15,9 +15,6 @@ from cortex.code.languages.javascript.configuration import JsonObject, as_object
 from cortex.code.syntax.decoding import decode_source
 from cortex.code.units import TYPE_KINDS, Unit
 from cortex.git import paths
-
-K = TypeVar("K", bound=Hashable)
-V = TypeVar("V")
 
 # With more tests than this, a command lists files instead. With too many files, it runs the whole suite.
 NAMED_TESTS_MAX = 6
@@ -63,7 +60,7 @@ class ProjectFiles:
         self.read_json = cache(partial(_read_json, view))
         self.read_toml = cache(partial(_read_toml, view))
 
-    def cache_until_change(self, name: str, compute: Callable[[K], V]) -> Callable[[K], V]:
+    def cache_until_change[K: Hashable, V](self, name: str, compute: Callable[[K], V]) -> Callable[[K], V]:
         """Keep a function's small results for later queries, until the tree changes."""
         results: dict[K, V] = self.view.memo.setdefault(("test runners", name), {})
         return lambda key: results[key] if key in results else results.setdefault(key, compute(key))
@@ -105,7 +102,9 @@ class ProjectFiles:
         return (f"{package[1].replace('`', '')}." if package else "") + "$".join(self.list_class_names(test))
 
 
-def group_tests(tests: Iterable[SelectedTest], find_key: Callable[[str], K]) -> dict[K, list[SelectedTest]]:
+def group_tests[K: Hashable](
+    tests: Iterable[SelectedTest], find_key: Callable[[str], K]
+) -> dict[K, list[SelectedTest]]:
     """Group tests by a key that depends only on their file."""
     groups: dict[K, list[SelectedTest]] = defaultdict(list)
     find_cached_key = cache(find_key)

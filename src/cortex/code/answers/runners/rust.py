@@ -63,7 +63,7 @@ def _find_workspace(files: ProjectFiles, package: str) -> str | None:
         table = get_table(manifest, "workspace")
         parts = make_relative(package, folder).split("/")
         patterns = [posixpath.normpath(member).split("/") for member in list_strings(table.get("members"))]
-        is_listed = any(len(one) == len(parts) and all(map(fnmatchcase, parts, one)) for one in patterns)
+        is_listed = any(len(one) == len(parts) and all(map(fnmatchcase, parts, one, strict=False)) for one in patterns)
         excluded = map(posixpath.normpath, list_strings(table.get("exclude")))
         is_excluded = any(paths.is_at_or_below("/".join(parts), other) for other in excluded)
         return folder if (folder == package and patterns) or (is_listed and not is_excluded) else None

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 # After an unclosed tag or brace, scanning resumes right behind it. This is how often the rest may be read again.
 UNCLOSED_MAX = 4
@@ -35,7 +35,7 @@ class Code(NamedTuple):
 
     start: int
     end: int
-    embedded: "tuple[EmbeddedMarkup, ...]" = ()
+    embedded: tuple[EmbeddedMarkup, ...] = ()
 
 
 class Attribute(NamedTuple):
@@ -65,7 +65,7 @@ class EndTag(NamedTuple):
     end: int
 
 
-Token: TypeAlias = Tag | EndTag | Code
+type Token = Tag | EndTag | Code
 
 
 class EmbeddedMarkup(NamedTuple):

@@ -3,7 +3,7 @@
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Literal, NamedTuple, TypeAlias
+from typing import Literal, NamedTuple
 
 from cortex.code.languages.component_names import to_camel_case
 from cortex.code.languages.components.markup import Attribute, Code, EndTag, Tag, Token, read_value
@@ -86,7 +86,7 @@ class Leave(NamedTuple):
     end: int
 
 
-Step: TypeAlias = Evaluate | UseName | Render | Enter | EnterSnippet | Leave
+type Step = Evaluate | UseName | Render | Enter | EnterSnippet | Leave
 
 
 class TemplateReader:

@@ -69,13 +69,13 @@ class NuxtProjects:
         tables = (table for one in self._projects.values() for table in (one.scripts, one.server_scripts))
         return sorted({*(table[path] for table in tables if path in table), *self.list_component_names(path)})
 
-    def _find_project(self, path: str) -> "_Project | None":
+    def _find_project(self, path: str) -> _Project | None:
         if not self._projects:
             return None
         return next((self._projects[folder] for folder in list_ancestors(path) if folder in self._projects), None)
 
     @cached_property
-    def _projects(self) -> dict[str, "_Project"]:
+    def _projects(self) -> dict[str, _Project]:
         roots = self._bundlers.list_folders("nuxt")
         layers = {root: [root, *self._list_layers(root, roots)] for root in roots}
         # The files of a layer inside a project see everything that the project sees.

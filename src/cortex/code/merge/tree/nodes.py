@@ -23,7 +23,7 @@ class MergeNode:
     __slots__ = ("_adopted", "_children", "end", "field", "kind", "language", "parent", "raw", "source", "start")
 
     def __init__(
-        self, raw: Node, source: bytes, language: str, parent: "MergeNode | None" = None, field: str | None = None
+        self, raw: Node, source: bytes, language: str, parent: MergeNode | None = None, field: str | None = None
     ) -> None:
         self.raw = raw
         self.source = source
@@ -60,30 +60,30 @@ class MergeNode:
         return match[0] if match else b""
 
     @property
-    def children(self) -> list["MergeNode"]:
+    def children(self) -> list[MergeNode]:
         if self._children is None:
             self._children = list(self._read_children()) if self.raw.child_count and not self._is_atom() else []
             if self._children and self.language in _MISPLACING_COMMENTS:
                 self._children = self._move_comments(self._children)
         return self._children
 
-    def find_field(self, *fields: str) -> "MergeNode | None":
+    def find_field(self, *fields: str) -> MergeNode | None:
         return next((child for field in fields for child in self.children if child.field == field), None)
 
     def read_field(self, *fields: str) -> bytes:
         child = self.find_field(*fields)
         return child.text if child else b""
 
-    def find_child(self, kind: str) -> "MergeNode | None":
+    def find_child(self, kind: str) -> MergeNode | None:
         return next((child for child in self.children if child.kind == kind), None)
 
-    def list_ancestors(self) -> Iterator["MergeNode"]:
+    def list_ancestors(self) -> Iterator[MergeNode]:
         node = self.parent
         while node:
             yield node
             node = node.parent
 
-    def descend_to(self, offset: int) -> Iterator["MergeNode"]:
+    def descend_to(self, offset: int) -> Iterator[MergeNode]:
         """Yield the descendants that contain a byte offset, outermost first."""
         node = self
         while place := bisect_right(node.children, offset, key=lambda child: child.start):
@@ -100,7 +100,7 @@ class MergeNode:
         is_string = "string" in self.kind and not self.kind.startswith(_COMPOSITE_STRINGS) and self.language != "yaml"
         return is_string or "comment" in self.kind
 
-    def _read_children(self) -> Iterator["MergeNode"]:
+    def _read_children(self) -> Iterator[MergeNode]:
         check_deadline()
         yield from (MergeNode(raw, self.source, self.language, self) for raw in self._adopted)
         cursor = self.raw.walk()
@@ -110,7 +110,7 @@ class MergeNode:
                 yield MergeNode(raw, self.source, self.language, self, cursor.field_name)
             has_next = cursor.goto_next_sibling()
 
-    def _move_comments(self, parsed: list["MergeNode"]) -> list["MergeNode"]:
+    def _move_comments(self, parsed: list[MergeNode]) -> list[MergeNode]:
         """Make a comment above a member or key its sibling, as the grammars of other languages do."""
         children: list[MergeNode] = []
         for child in parsed:

@@ -109,7 +109,7 @@ def _separate_wrapper(chunk: DiffChunk, stripped: Three[Lines]) -> list[DiffChun
     for wrapper, editor in _OTHER_SIDE.items():
         wrapped = versions.get(wrapper)
         edited = versions.get(editor)
-        if len(edited) != size or not all(map(_is_edit, versions.base, edited)):
+        if len(edited) != size or not all(map(_is_edit, versions.base, edited, strict=False)):
             continue
         for offset in range(len(wrapped) - size + 1):
             check_deadline()
@@ -134,7 +134,7 @@ def _merge_chunk(chunks: list[DiffChunk], place: int, lines: Three[Lines]) -> Li
     kind = chunks[place].kind
     versions = chunks[place].cut(lines)
     if kind == "unchanged":
-        return list(map(_merge_indentation, *versions))
+        return list(map(_merge_indentation, *versions, strict=False))
     if kind == "both":
         if versions.ours != versions.theirs:
             raise _Ambiguous

@@ -85,7 +85,7 @@ class ContentMerger:
         return self.take_side(places, self.choose_side(places, kind, reason))
 
     def _merge_bytes(self, path: str, places: Three[str | None]) -> MergedContent:
-        base, ours, theirs = map(read_shareable, self.trees, places)
+        base, ours, theirs = map(read_shareable, self.trees, places, strict=True)
         if ours is None or theirs is None or (places.base and base is None):
             if (content := self._merge_secrets_file(path, places)) is not None:
                 return self._wrap(content)
@@ -129,7 +129,7 @@ class ContentMerger:
 
     def _merge_secrets_file(self, path: str, places: Three[str | None]) -> bytes | None:
         """Merge a secrets file only if it merges cleanly, because conflicts and warnings would quote its content."""
-        base, ours, theirs = map(read_available, self.trees, places)
+        base, ours, theirs = map(read_available, self.trees, places, strict=True)
         if base is None or ours is None or theirs is None or self.decisions.strategy == "manual":
             return None
         merge = self._files.merge(MergeOrder(path, base, ours, theirs))

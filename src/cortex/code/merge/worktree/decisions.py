@@ -61,5 +61,5 @@ def show_content(content: bytes | None) -> str | None:
 
 
 def show_files(trees: Iterable[Tree], paths: Iterable[str | None]) -> dict[str, str | None]:
-    texts = map(show_content, map(read_shareable, trees, paths))
+    texts = map(show_content, map(read_shareable, trees, paths, strict=False))
     return dict(zip(("base", "ours", "theirs"), texts, strict=True))

@@ -37,6 +37,6 @@ class TreeConflict(Result, frozen=True, kw_only=True):
         texts = {"base": self.base, "ours": self.ours, "theirs": self.theirs, "proposal": self.proposal}
         return {name: text for name, text in texts.items() if text is not None}
 
-    def abridge(self, chars: int) -> "TreeConflict":
+    def abridge(self, chars: int) -> TreeConflict:
         cut = {name: text[:chars] for name, text in self.texts.items() if len(text) > chars}
         return replace(self, abridged=True, **cut) if cut else self

@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache, wraps
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from cortex.code.form.builder import FormBuilder
 from cortex.code.form.encoding import Form
@@ -43,9 +43,6 @@ Evaluators = Mapping[type[Expression], Callable[["Solver", str, int, Any], Value
 # An expression in a tree, as its file path and index.
 Site = tuple[str, int]
 
-_ValueQuery = TypeVar("_ValueQuery", bound=Callable[..., Values])
-_TupleQuery = TypeVar("_TupleQuery", bound=Callable[..., tuple[Any, ...]])
-_Function = TypeVar("_Function", bound=Callable[..., Values | tuple[Any, ...] | int])
 _EMPTY_FORM = FormBuilder(b"").finish().form
 _EXACT = -1
 _CYCLIC: Any = (object(),)
@@ -55,12 +52,14 @@ _TRIMS_PER_BUDGET = 256
 _Key = tuple[Any, ...]
 
 
-def value_query(query: _ValueQuery) -> _ValueQuery:
+def value_query[ValueQuery: Callable[..., Values]](
+    query: ValueQuery,
+) -> ValueQuery:
     """Memoize a function that returns values. All levels reuse its level 0 result, unless that contains PARAMETER."""
     exact = (query, 0, _EXACT)
 
     @wraps(query)
-    def ask(solver: "Solver", *arguments: Hashable) -> Values:
+    def ask(solver: Solver, *arguments: Hashable) -> Values:
         values: Values = solver.table.results.get(exact + arguments, _CYCLIC)
         if values is _CYCLIC:
             values = solver.ask(query, 0, arguments, UNKNOWN)
@@ -68,29 +67,31 @@ def value_query(query: _ValueQuery) -> _ValueQuery:
             values = solver.ask(query, solver.level, arguments, UNKNOWN)
         return values
 
-    return cast("_ValueQuery", ask)
+    return cast("ValueQuery", ask)
 
 
-def structure_query(query: _TupleQuery) -> _TupleQuery:
+def structure_query[TupleQuery: Callable[..., tuple[Any, ...]]](
+    query: TupleQuery,
+) -> TupleQuery:
     """Memoize a function that returns a tuple and never follows parameters, such as the bases of a class."""
     exact = (query, 0, _EXACT)
 
     @wraps(query)
-    def ask(solver: "Solver", *arguments: Hashable) -> Any:
+    def ask(solver: Solver, *arguments: Hashable) -> Any:
         result = solver.table.results.get(exact + arguments, _CYCLIC)
         return solver.ask(query, 0, arguments, ()) if result is _CYCLIC else result
 
-    return cast("_TupleQuery", ask)
+    return cast("TupleQuery", ask)
 
 
-def reuse_results(function: _Function) -> _Function:
+def reuse_results[Function: Callable[..., Values | tuple[Any, ...] | int]](function: Function) -> Function:
     """Memoize a function without making it a query, so that it takes no step in the unrolling of a cycle.
 
     A result is kept only if no cycle was reached, because it then does not depend on the remaining depth.
     """
 
     @wraps(function)
-    def run(solver: "Solver", *arguments: Hashable) -> Any:
+    def run(solver: Solver, *arguments: Hashable) -> Any:
         key = (function, solver.level, _EXACT, *arguments)
         result = solver.table.results.get(key)
         if result is None:
@@ -100,7 +101,7 @@ def reuse_results(function: _Function) -> _Function:
                 solver.table.put(key, result)
         return result
 
-    return cast("_Function", run)
+    return cast("Function", run)
 
 
 def _cache_rules(tree: TreeView, rules_for: RulesLookup) -> Callable[[str], LanguageRules]:

@@ -9,7 +9,6 @@ import re
 import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import TypeAlias
 
 from cortex.code.commands.scratch import export_files
 from cortex.code.journal import targets
@@ -23,7 +22,7 @@ from cortex.git.model import LINK, SUBMODULE, FileEntry, PathChange
 from cortex.git.program import Git
 
 # Files as git stores them: after filters and line-ending conversion. None is a missing file.
-Entries: TypeAlias = Mapping[str, FileEntry | None]
+type Entries = Mapping[str, FileEntry | None]
 
 GIT_VERSION_MIN = (2, 34)
 

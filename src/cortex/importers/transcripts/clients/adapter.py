@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import DecodeError, Struct, json
 
@@ -43,7 +43,7 @@ _HANDOVERS = (
 UNIQUE_ID_CHARS = 16
 
 # Returns the entries of a folder whose names match a pattern, and none if it is missing.
-ListFolder: TypeAlias = Callable[[Path, str], list[Path]]
+type ListFolder = Callable[[Path, str], list[Path]]
 
 
 class SessionPart(Struct, frozen=True):

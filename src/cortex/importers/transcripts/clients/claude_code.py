@@ -49,7 +49,7 @@ _OWN_FIELDS = frozenset({"leafUuid", "messageId", "attachment", "operation", "cu
 class _Request(Branch):
     """A message in the user's name, with all lines that descend from it before the next one."""
 
-    parent: "_Request | None" = None
+    parent: _Request | None = None
     # False if the model never got it as a request of its own, like a local command.
     was_sent: bool = False
 

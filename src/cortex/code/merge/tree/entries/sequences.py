@@ -2,18 +2,16 @@
 
 from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cache
-from typing import Generic, TypeVar
 
 from cortex.code.merge.diff import DiffChunk, diff_three, match_items
 from cortex.code.merge.tree.entries.model import ListEntry, are_independent, are_rivals
 from cortex.code.merge.versions import Three
 
-T = TypeVar("T", bound=Hashable)
 # The versions of one element of the result. An inserted element has no base.
-Row = Three[T | None]
+type Row[T: Hashable] = Three[T | None]
 
 
-class EntryAligner(Generic[T]):
+class EntryAligner[T: Hashable]:
     """Lines up the elements of a list. `read_content` gives equal values for elements that differ only in layout."""
 
     def __init__(
@@ -127,7 +125,7 @@ class EntryAligner(Generic[T]):
         return are_independent(ours, theirs) and (not shared or are_independent(shared, ours + theirs))
 
 
-def _group_insertions(side: dict[Hashable, T], base: dict[Hashable, T]) -> dict[Hashable, list[T]]:
+def _group_insertions[T: Hashable](side: dict[Hashable, T], base: dict[Hashable, T]) -> dict[Hashable, list[T]]:
     """Map each key of the base to the new elements that follow it. The key None stands for the start."""
     runs: dict[Hashable, list[T]] = {}
     anchor: Hashable = None
