@@ -5,8 +5,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from surrealdb._surrealdb_ext import SyncEmbeddedDB
 from surrealdb.data import cbor
+from surrealdb_embedded import SyncEmbeddedDB
 from websockets import ConnectionClosed
 from websockets.sync.server import ServerConnection, serve
 
