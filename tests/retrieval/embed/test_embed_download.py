@@ -370,6 +370,18 @@ def test_credentials_are_sent_only_when_required(
     assert set(logins["sent"]) == {None, accepted}
 
 
+@pytest.mark.parametrize("seconds", ["9" * 20, "-1", "2.5"])
+def test_any_timeout_setting_of_the_hub_works(
+    target: Path, hub: dict[str, bytes], monkeypatch: pytest.MonkeyPatch, seconds: str
+) -> None:
+    hub.update({"model.safetensors": b"weights", "tokenizer.json": b"{}"})
+    monkeypatch.setenv("HF_HUB_ETAG_TIMEOUT", seconds)
+    monkeypatch.setenv("HF_HUB_DOWNLOAD_TIMEOUT", seconds)
+
+    with pytest.raises(Corrupt, match="has 7 bytes"):  # so both files came
+        download.pull(target)
+
+
 def test_main_branch_is_used_only_if_the_pinned_revision_is_missing(target: Path, hub: dict[str, bytes]) -> None:
     hub.update({"model.safetensors": b"weights", "main/model.safetensors": b"new", "main/tokenizer.json": b"{}"})
 

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from tests.cli import argv
 from tests.local_model import MODELS, MULTILINGUAL_FOLDER, needs_model, needs_multilingual
-from tokenizers import Tokenizer
+from tokenizers import Tokenizer, Truncation
 
 from cortex import settings
 from cortex.retrieval.embed import choose, local, model_files
@@ -42,12 +42,12 @@ def test_tokens_are_those_of_the_published_tokenizer() -> None:
     paths = [*tests.glob("retrieval/languages/*.json"), *tests.parent.glob("docs/**/*.md")]
     texts = [line for path in paths for line in path.read_text("utf-8").splitlines()]
     texts += ["".join(chr(chance.randrange(top)) for _ in range(300)) for top in (0x250, 0x3000, 0xD800) * 300]
-    published = Tokenizer.from_file(str(MULTILINGUAL_FOLDER / MULTILINGUAL.tokenizer.name))
-    published.enable_truncation(MULTILINGUAL.tokens_max)
+    published = Tokenizer.from_file(str(MULTILINGUAL_FOLDER / MULTILINGUAL.tokenizer.name)).compile()
+    truncation = Truncation(MULTILINGUAL.tokens_max)
 
     tokenize = local.open_tokenizer(MULTILINGUAL_FOLDER, MULTILINGUAL)
 
-    assert [text for text in texts if published.encode(text).ids != tokenize(text)] == []
+    assert [text for text in texts if published.encode(text, truncation=truncation).ids != tokenize(text)] == []
 
 
 @needs_model

@@ -74,6 +74,7 @@ except Exception as error:
     sys.exit(" ".join(str(error.__cause__ or error).split()))
 """
 _HUB_VARIABLES = {"HF_HUB_DISABLE_TELEMETRY": "1", "HF_HUB_DISABLE_PROGRESS_BARS": "1"}
+_HUB_TIMEOUT_VARIABLES = ("HF_HUB_ETAG_TIMEOUT", "HF_HUB_DOWNLOAD_TIMEOUT")
 
 _LOGIN = re.compile(r"//[^/@\s]*@")
 _WORKPLACE = ".pull-"
@@ -150,8 +151,7 @@ def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, p
     """Run the source's command to fill `folder`. Raises Unavailable if it fails."""
     command = source.command(folder)
     output_path = folder / "output.txt"
-    # Temporary files go into the folder too, so that they are counted and removed.
-    environment = {**os.environ, **_HUB_VARIABLES, **dict.fromkeys(("TMPDIR", "TEMP", "TMP"), str(folder))}
+    environment = _build_environment(folder)
     try:
         with output_path.open("wb") as output:
             process = start_process(command, cwd=folder, env=environment, stdout=output, stderr=output)
@@ -163,6 +163,18 @@ def _run(source: Source, model: LocalModel, folder: Path, limit: PullDeadline, p
         _kill(process)
     if process.returncode != 0:
         raise Unavailable(f"{source.name}: {_read_last_line(output_path) or f'exited with code {process.returncode}'}")
+
+
+def _build_environment(folder: Path) -> dict[str, str]:
+    # Temporary files go into the folder too, so that they are counted and removed.
+    environment = {**os.environ, **_HUB_VARIABLES, **dict.fromkeys(("TMPDIR", "TEMP", "TMP"), str(folder))}
+    # A huge timeout overflows in the client, and no download outlasts our own limit. A value that is not a positive
+    # whole number is dropped, so that the client uses its default.
+    for name in _HUB_TIMEOUT_VARIABLES:
+        seconds = environment.pop(name, "").strip()
+        if seconds.isdecimal():
+            environment[name] = str(min(int(seconds), limits.MODEL_PULL_SECONDS_MAX))
+    return environment
 
 
 def _watch(

@@ -1,6 +1,6 @@
 """The tokenizer of the multilingual model: each word becomes the likeliest sequence of known pieces (Unigram).
 
-It produces the same tokens as the `tokenizers` package. That package needs 280 MB and a second in every process to
+It produces the same tokens as the `tokenizers` package. That package needs 350 MB and a second in every process to
 build a tree of the 250,000 pieces. A dictionary needs a fraction of both. Special tokens in a text, such as `<s>`, are
 treated as plain text.
 """
@@ -11,11 +11,12 @@ from pathlib import Path
 
 import msgspec
 from msgspec import Struct
-from tokenizers import normalizers, pre_tokenizers
+from tokenizers import CompiledTokenizer, Tokenizer, models, normalizers
 
 _START = 0
 _END = 2
 _UNKNOWN = 3
+_WORD_START = "▁"
 _SPECIAL = ("<s>", "<pad>", "</s>", "<unk>", "<mask>")
 # An unknown character scores this much below the rarest piece.
 _UNKNOWN_PENALTY = 10.0
@@ -39,13 +40,20 @@ class _TokenizerFile(Struct):
     model: _Vocabulary
 
 
+def _build_normalizer(charsmap: bytes) -> CompiledTokenizer:
+    """Return a tokenizer whose tokens are the bytes of the normalized text. A normalizer cannot run by itself."""
+    vocabulary = {f"<0x{byte:02X}>": byte for byte in range(256)}
+    tokenizer = Tokenizer(models.BPE(vocabulary, merges=[], byte_fallback=True))
+    tokenizer.normalizer = normalizers.Precompiled(charsmap)
+    return tokenizer.compile()
+
+
 class UnigramTokenizer:
     """A thread-safe tokenizer, read from a `tokenizer.json` whose hash was verified."""
 
     def __init__(self, path: Path, tokens_max: int) -> None:
         file = msgspec.json.decode(path.read_bytes(), type=_TokenizerFile)
-        self._normalizer = normalizers.Precompiled(file.normalizer.precompiled_charsmap)
-        self._splitter = pre_tokenizers.Sequence([pre_tokenizers.WhitespaceSplit(), pre_tokenizers.Metaspace()])
+        self._normalizer = _build_normalizer(file.normalizer.precompiled_charsmap)
         self._scores = array("d", (piece.score for piece in file.model.vocab))
         self._scores[_UNKNOWN] = min(self._scores) - _UNKNOWN_PENALTY
         texts = [piece.text for piece in file.model.vocab]
@@ -58,8 +66,9 @@ class UnigramTokenizer:
 
     def encode(self, text: str) -> list[int]:
         tokens: list[int] = []
-        for word, _ in self._splitter.pre_tokenize_str(self._normalizer.normalize_str(text)):
-            tokens += self._split_word(word[: self._room * self._piece_chars_max])
+        normalized = bytes(self._normalizer.encode(text).ids).decode()
+        for word in normalized.split():
+            tokens += self._split_word((_WORD_START + word)[: self._room * self._piece_chars_max])
             if len(tokens) >= self._room:
                 break
         return [_START, *tokens[: self._room], _END]
