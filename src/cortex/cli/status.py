@@ -32,6 +32,7 @@ from cortex.memory.projects import private_record
 from cortex.memory.state_records import DEVICES
 from cortex.ops.node.database_file import ReadStatus, Status
 from cortex.ops.subscriptions.state import SubscriptionState
+from cortex.retrieval.embed import choose
 from cortex.settings import Settings, get_default_project, off_switch
 from cortex.settings.project_detection import USER
 from cortex.settings.settings import PAUSE_FILE
@@ -314,6 +315,8 @@ def _list_rows(sharing: ProjectSharing) -> Iterator[tuple[str, str]]:
 
 def _list_notes(settings: Settings) -> Iterator[str]:
     yield from note_team_memory(settings)
+    if reason := choose.explain_wanted_runtime(settings):
+        yield f"warning: search matches only words, because {reason}"
     if (settings.home / PAUSE_FILE).exists():
         yield "warning: the hooks are paused; run `cortex resume` to turn them on again"
     if origin := off_switch.find_origin(get_current_folder()):

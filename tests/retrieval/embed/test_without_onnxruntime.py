@@ -17,7 +17,7 @@ from suites import needs_package
 pytestmark = local_model.needs_model
 
 INSTALLED = Path(msgspec.__file__).parents[1]
-NOTICE = "semantic search needs another Python"
+NOTICE = "the local model needs onnxruntime"
 FACT = "Invoices go out on the 3rd"
 
 
@@ -33,7 +33,7 @@ class Environment:
             if not path.name.startswith("onnxruntime") and path.suffix != ".pth":
                 (self.packages / path.name).symlink_to(path)
 
-    def run_python(self, *words: str, stdin: str = "", models: Path = local_model.MODELS) -> str:
+    def run_python(self, *words: str, stdin: str = "", models: Path = local_model.MODELS, fails: bool = False) -> str:
         environ = {
             "PATH": os.environ["PATH"],
             "HOME": str(self._home),
@@ -46,8 +46,8 @@ class Environment:
         done = subprocess.run(
             command, input=stdin, cwd=self._home, env=environ, capture_output=True, text=True, check=False
         )
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        assert bool(done.returncode) == fails, done.stdout + done.stderr
+        return " ".join((done.stdout + done.stderr).split())
 
     def run(self, *words: str, stdin: str = "") -> str:
         return self.run_python("-m", "cortex", *words, stdin=stdin)
@@ -75,11 +75,58 @@ def test_only_the_first_search_explains_it(environment: Environment) -> None:
     assert FACT in outputs[3]
 
 
-@pytest.mark.parametrize("command", ["doctor", "model status", "model pull"])
+@pytest.mark.parametrize("command", ["status", "model status", "install --client codex --yes"])
 def test_commands_about_the_model_explain_it(environment: Environment, command: str) -> None:
     environment.run("store", FACT)
 
     assert NOTICE in environment.run(*command.split())
+
+
+@pytest.mark.parametrize("has_database", [True, False])
+def test_doctor_warns_once(environment: Environment, has_database: bool) -> None:
+    if has_database:
+        environment.run("store", FACT)
+
+    output = environment.run("doctor")
+
+    assert f"WARN semantic search: search matches only words {NOTICE}" in output
+    assert output.count(NOTICE) == 1
+
+
+def test_nothing_warns_if_the_embedder_is_turned_off(environment: Environment) -> None:
+    environment.run("config", "set", "embedder.kind", "none")
+    environment.run("store", FACT)
+
+    assert NOTICE not in environment.run("doctor") + environment.run("status")
+
+
+@pytest.mark.parametrize(
+    ("system", "advice"),
+    [
+        (
+            "sys.version_info = (3, 15)",
+            "no build for Python 3.15: install Cortex again with `uv tool install --python 3.14",
+        ),
+        (
+            "sys.platform = 'darwin'; os.uname = lambda: os.uname_result(['x86_64'] * 5)",
+            "no build for Intel Macs: use an HTTP embedder",
+        ),
+    ],
+    ids=["newer Python", "Intel Mac"],
+)
+def test_advice_fits_the_system(environment: Environment, system: str, advice: str) -> None:
+    program = (
+        f"import os, sys; from cortex.retrieval.embed import choose; {system}; print(choose.explain_missing_runtime())"
+    )
+
+    assert advice in environment.run_python("-c", program)
+
+
+def test_model_pull_refuses_before_it_downloads(environment: Environment, tmp_path: Path) -> None:
+    output = environment.run_python("-m", "cortex", "model", "pull", models=tmp_path / "models", fails=True)
+
+    assert NOTICE in output
+    assert not (tmp_path / "models").exists()
 
 
 def test_quickstart_downloads_no_model(environment: Environment, tmp_path: Path) -> None:

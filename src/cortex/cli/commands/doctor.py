@@ -36,7 +36,7 @@ from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import recent_sessions
 from cortex.ops.facts.projects import ListProjects
-from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
+from cortex.ops.node.doctor import Check, Diagnose, Diagnosis, check_runtime
 from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
@@ -87,6 +87,8 @@ class DoctorCommand(OperationCommand):
             *_check_renamed_project(settings),
             *_check_former_distribution(),
         ]
+        # The database's checks include this one, unless there is no database yet or it is on a server.
+        checks += [check for check in check_runtime(settings) if check not in checks]
         checks += _check_merge_driver()
         return _print_checks(checks, global_options)
 

@@ -39,7 +39,8 @@ def finish_install(
         terminal.say(message if is_new else [])
     if plans[0].choices.notes is False and findings.follows_notes():
         terminal.say(wrap_text("The notes are still followed. To end that, run `cortex document end .` at the root."))
-    if is_new and settings.embedder_kind != "none" and (reason := choose.explain_unavailable(settings)):
+    reason = choose.explain_unavailable(settings) if is_new else choose.explain_wanted_runtime(settings)
+    if reason and settings.embedder_kind != "none":
         terminal.say(wrap_text(f"Search matches only words for now, because {reason}."))
     if result.exit_code:
         terminal.say(["Everything else is set up and ready to use."])

@@ -43,7 +43,9 @@ from cortex.ops.subscriptions.state import SubscriptionState
 from cortex.ops.sync.hub import diagnose_hub
 from cortex.ops.verification import run_history
 from cortex.ops.votes.quiet_month import can_confirm
+from cortex.retrieval.embed import choose
 from cortex.retrieval.index import full_text, hnsw, vector_store
+from cortex.settings import Settings
 from cortex.votes import checkpoint_signing
 from cortex.votes import log as logs
 from cortex.votes.checkpoint_signing import CheckpointState
@@ -262,6 +264,8 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
     if ctx.semantic_index.embedder.unwanted:
         return _report_ok(name, "the embedder is turned off: only full-text search is used")
     reason = ctx.semantic_index.embedder.explain_unavailable()
+    if reason is not None and (warnings := check_runtime(ctx.settings)):
+        return warnings[0]
     if reason is not None:
         return _report_ok(name, f"only full-text search is used: {reason}")
     if ctx.semantic_index.trouble is not None:
@@ -272,6 +276,14 @@ async def _check_vectors(ctx: Context, name: str) -> Check:
         else "complete"
     )
     return _report_ok(name, finding, is_routine=not pending)
+
+
+def check_runtime(settings: Settings) -> list[Check]:
+    """Warn if the settings choose a local model, but this installation cannot run one."""
+    reason = choose.explain_wanted_runtime(settings)
+    if reason is None:
+        return []
+    return [Check(name="semantic search", ok=True, found="search matches only words", hint=reason, warning=True)]
 
 
 async def _check_languages(ctx: Context, name: str) -> Check:

@@ -9,6 +9,7 @@ from msgspec import Meta
 
 from cortex.base import limits
 from cortex.base.result import Result
+from cortex.errors import Unavailable
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Request, operation
@@ -61,6 +62,8 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
     Semantic search needs `english` or `multilingual`, and the search mode `deep` needs `reranker`. The model comes from
     Hugging Face, is verified by hash, and is shared by all your databases.
     """
+    if reason := choose.explain_missing_runtime():
+        raise Unavailable(f"cannot use a model in this installation, because {reason}")
     model = model_files.MODELS[request.model or ctx.settings.embedder_local_model]
     folder = model_files.locate_model(ctx.settings, model)
     stop = threading.Event()
@@ -81,8 +84,6 @@ async def pull(ctx: Context, request: PullModel) -> PulledModel:
 
 
 def _describe_next_step(settings: Settings, model: LocalModel) -> str:
-    if (reason := choose.explain_missing_runtime()) is not None:
-        return f"this installation cannot run the model: {reason}"
     if (reason := choose.explain_too_big(settings, model)) is not None:
         return f"raise max_memory_mb to use it: {reason}"
     if model.reads_pairs:

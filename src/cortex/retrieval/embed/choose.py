@@ -1,5 +1,7 @@
 """Selection of the configured embedder, and availability checks. Heavy imports happen only when it is opened."""
 
+import os
+import sys
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -21,6 +23,9 @@ if TYPE_CHECKING:
 
 # The memory that a server needs with NumPy and onnxruntime, before loading any model.
 _RUNTIME_MEMORY_MB = 150
+
+# The newest Python for which pyproject.toml installs onnxruntime.
+_RUNTIME_PYTHON = (3, 14)
 
 _TRIAL = "memory"
 
@@ -75,10 +80,21 @@ def explain_missing_runtime() -> str | None:
     """Return why this Python cannot run any local model, or None. Some Pythons get Cortex without onnxruntime."""
     if find_spec("onnxruntime") is not None:
         return None
-    return (
-        "onnxruntime is not installed, so semantic search needs another Python (3.11 to 3.14, or 3.13 at most on an "
-        "Intel Mac) or an HTTP embedder: see docs/getting-started/install.md"
-    )
+    if sys.platform == "darwin" and os.uname().machine == "x86_64":
+        fault = "has no build for Intel Macs: use an HTTP embedder, such as Ollama"
+    elif sys.version_info[:2] > _RUNTIME_PYTHON:
+        fault = (
+            f"has no build for Python {sys.version_info[0]}.{sys.version_info[1]}: install Cortex again with "
+            "`uv tool install --python 3.14 SOURCE`, or use an HTTP embedder"
+        )
+    else:
+        fault = "is not installed: run `pip install onnxruntime` in Cortex's environment, or use an HTTP embedder"
+    return f"the local model needs onnxruntime, which {fault} (see docs/getting-started/install.md)"
+
+
+def explain_wanted_runtime(settings: Settings) -> str | None:
+    """Like `explain_missing_runtime`, but return None if the settings choose another embedder, or none."""
+    return explain_missing_runtime() if settings.embedder_kind == "local" else None
 
 
 def open_embedder(settings: Settings) -> Embedder:
