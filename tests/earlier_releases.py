@@ -2,7 +2,9 @@
 
 import re
 import subprocess
+import sys
 import tempfile
+import venv
 from contextlib import closing
 from pathlib import Path
 
@@ -26,6 +28,22 @@ def use_release(commit: str) -> dict[str, str]:
     if not sources.exists():
         _unpack_sources(commit, sources)
     return {"PYTHONPATH": str(sources), "PYTHONDONTWRITEBYTECODE": ""}
+
+
+def install_release(commit: str) -> Path:
+    """Return a Python like this one, with the dependencies of a commit. Only with those can it run its local model."""
+    environment = RELEASES / f"{commit}-{sys.implementation.cache_tag}"
+    python = environment / "bin" / "python"
+    if not (environment / "ready").exists():
+        venv.create(environment, clear=True, symlinks=True)
+        for name in ("pyproject.toml", "constraints.txt"):  # the oldest releases have no lock file
+            shown = subprocess.run(["git", "show", f"{commit}:{name}"], cwd=ROOT, capture_output=True, check=False)
+            (environment / name).write_bytes(shown.stdout)
+        command = [sys.executable, "-m", "uv", "pip", "install", "--quiet", "--compile-bytecode", "--python", python]
+        requirements = ["--requirements", "pyproject.toml", "--constraints", "constraints.txt"]
+        subprocess.run([*command, *requirements], cwd=environment, check=True)
+        (environment / "ready").touch()
+    return python
 
 
 def _unpack_sources(commit: str, target: Path) -> None:

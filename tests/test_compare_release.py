@@ -73,13 +73,19 @@ def test_missing_model_is_an_error(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         compare_release.compare("HEAD", tmp_path)
 
 
+def test_a_version_that_cannot_run_the_model_is_an_error(tmp_path: Path) -> None:
+    version = Version("the checkout", ROOT / "src", tmp_path, tmp_path / "no models")
+    with pytest.raises(ComparisonError, match="it cannot run the embedding model"):
+        version.seed(facts=1)
+
+
 @needs_model
 @pytest.mark.soak
 def test_every_path_is_compared_with_a_release(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    use_release("2f9b56ae")
+    use_release("09ed3a59")
     monkeypatch.setenv("CORTEX_EMBEDDER_FOLDER", str(MODELS))
-    compare_release.compare("2f9b56ae", tmp_path)
+    compare_release.compare("09ed3a59", tmp_path)
     rows = re.findall(r"^(\S.*?)(?: +\d+\.\d\d \([\d,]+/[\d,]+\)){5}$", capsys.readouterr().out, re.MULTILINE)
     assert rows == list(compare_release.PATHS)

@@ -2,7 +2,7 @@
 
 Each version builds the same memory in a temporary home, and each path starts from a copy of it. One run counts calls,
 SQLite steps and modules. Counting slows the code, so other runs measure memory and processor time, in alternating
-turns. Both versions use this environment's dependencies.
+turns. The release runs on this Python, in an environment of its own with the dependencies that it pinned.
 
 The English embedding model is required, as it is the default. The resident process and the code worker are off, so
 each command does its own work, and hooks use only full-text search. Processes that a command starts are not measured.
@@ -110,8 +110,9 @@ class Command:
 class Version:
     """One version of Cortex, with its own home and memory."""
 
-    def __init__(self, name: str, sources: Path, home: Path, models: Path) -> None:
+    def __init__(self, name: str, sources: Path, home: Path, models: Path, python: Path = Path(sys.executable)) -> None:
         self.name = name
+        self.python = python
         self.home = home
         self.repository = home / "shop"
         self.is_counting = False
@@ -135,7 +136,7 @@ class Version:
         with streams, probe, tempfile.TemporaryFile("w+", encoding="utf-8") as errors:
             with their_streams, their_probe:
                 process = subprocess.Popen(
-                    [sys.executable, PROBE, str(their_probe.fileno()), mode, *arguments],
+                    [self.python, PROBE, str(their_probe.fileno()), mode, *arguments],
                     cwd=self.repository,
                     env=self.environ,
                     stdin=their_streams.fileno(),
@@ -164,6 +165,8 @@ class Version:
 
     def seed(self, facts: int = FACTS) -> None:
         subprocess.run(["git", "init", "--quiet", self.repository], env=self.environ, check=True)
+        output, _ = self.run("model", "status", "--json")
+        require(output, '"ready":true', "it cannot run the embedding model")
         notes = self.home / "facts.jsonl"
         lines = [json.dumps({"content": fact.content}) for fact in generate_facts(facts)]
         notes.write_text("\n".join(lines), encoding="utf-8")
@@ -317,17 +320,26 @@ def take_lowest(costs: Sequence[Cost]) -> Cost:
     return Cost(*map(min, zip(*costs, strict=True)))
 
 
-def unpack_release(release: str) -> Path:
+def resolve_release(release: str) -> str:
     git = ["git", "-C", str(ROOT), "rev-parse", "--verify", "--quiet", "--short=8", "--end-of-options"]
     commit = subprocess.run([*git, f"{release}^{{commit}}"], capture_output=True, text=True, check=False).stdout.strip()
     if not commit:
         raise ComparisonError(f"unknown commit {release!r}: check the name, or run `git fetch --unshallow`")
     if subprocess.run([*git, f"{commit}:src/cortex/__main__.py"], capture_output=True, check=False).returncode:
         raise ComparisonError(f"cannot compare with {commit}: it has no `cortex` command")
-    sys.path.append(str(ROOT / "tests"))
-    from earlier_releases import use_release  # the tests share their unpacked releases
+    return commit
 
-    return Path(use_release(commit)["PYTHONPATH"])
+
+def prepare_release(release: str, home: Path, models: Path) -> Version:
+    commit = resolve_release(release)
+    sys.path.append(str(ROOT / "tests"))
+    from earlier_releases import install_release, use_release  # the tests share their unpacked releases
+
+    try:
+        python = install_release(commit)
+    except subprocess.CalledProcessError as error:
+        raise ComparisonError(f"cannot install the dependencies of {release}") from error
+    return Version(release, Path(use_release(commit)["PYTHONPATH"]), home, models, python)
 
 
 def count_paths(version: Version) -> dict[str, Cost]:
@@ -354,7 +366,7 @@ def compare(release: str, folder: Path) -> None:
         raise ComparisonError(f"the English model is missing from {models}: run `make model`")
     versions = [
         Version("the checkout", ROOT / "src", folder / "new", models),
-        Version(release, unpack_release(release), folder / "old", models),
+        prepare_release(release, folder / "old", models),
     ]
     print(f"Cost of the checkout relative to {release}, as ratio (checkout/release). Above 1 is more costly.")
     print(f"{FACTS} facts, the English model, no resident process. Memory and time are the lowest of {TURNS} runs.\n")
