@@ -54,7 +54,7 @@ class Http1Connection(HttpToolsProtocol):
             if reading is not None:
                 reading.cancel(LEFT)
 
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Parse incoming data, and refuse a request head as soon as it is too long or has too many headers."""
         super().data_received(data)
         self._received += len(data)

@@ -40,7 +40,7 @@ async def serve(
 
 def _create_server(site: ASGIApp, settings: Settings, listening: socket.socket) -> Any:
     try:
-        embed = importlib.import_module("granian.server.embed")
+        embed = importlib.import_module("granian.server.embed.asyncio")
         constants = importlib.import_module("granian.constants")
         net = importlib.import_module("granian.net")
     except ImportError:
