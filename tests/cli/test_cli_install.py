@@ -162,12 +162,7 @@ def test_reinstall_preserves_user_settings_of_the_server(home: Path) -> None:
             b'{"mcpServers": {"cortex": {"command": "x"}}}',
             "another server is already named cortex",
         ),
-        (
-            "codex",
-            ".codex/config.toml",
-            b"mcp_servers = {a = {command = 'b'}}\n",
-            "not written as a standard TOML table",
-        ),
+        ("codex", ".codex/config.toml", b"mcp_servers = []\n", "mcp_servers: it is not a TOML table"),
     ],
 )
 def test_unusable_config_file_aborts_before_any_write(

@@ -1,14 +1,16 @@
 """The parser and the editor for each syntax that clients' configuration files have."""
 
-from typing import Protocol
+import tomllib
+from typing import Protocol, cast
 
-from cortex.integrations import json_edit, toml_edit
+from cortex.errors import Invalid
+from cortex.integrations import json_edit
 from cortex.integrations.clients import Form
 from cortex.integrations.json_edit import Json, Place
 
 
 class ConfigEditor(Protocol):
-    """The functions that `json_edit` and `yaml_edit` have in common."""
+    """The functions that `json_edit`, `toml_edit` and `yaml_edit` have in common."""
 
     def set_value(self, text: str, path: Place, value: Json) -> str: ...
 
@@ -23,11 +25,21 @@ def parse(text: str, form: Form) -> Json:
         from cortex.integrations import yaml_edit  # PyYAML is slow to import, and few clients need it
 
         return yaml_edit.parse(text)
-    return toml_edit.parse(text) if form == "toml" else json_edit.parse(text, form)
+    return parse_toml(text) if form == "toml" else json_edit.parse(text, form)
+
+
+def parse_toml(text: str) -> Json:
+    try:
+        return cast("Json", tomllib.loads(text))
+    except (RecursionError, ValueError) as error:  # TOMLDecodeError, or int() with thousands of digits
+        raise Invalid(f"invalid TOML: {error}", "fix that line") from None
 
 
 def choose_editor(form: Form) -> ConfigEditor:
-    assert form != "toml", "toml_edit edits whole tables"
+    if form == "toml":
+        from cortex.integrations import toml_edit  # tomlrt is slow to import, and reading does not need it
+
+        return toml_edit
     if form == "yaml":
         from cortex.integrations import yaml_edit  # as in `parse`
 

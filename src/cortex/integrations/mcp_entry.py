@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.errors import Conflict
-from cortex.integrations import config_syntax, json_edit, toml_edit
+from cortex.integrations import config_syntax, json_edit
 from cortex.integrations.clients import HOSTS, ClientProgram, Servers
 from cortex.integrations.hook_options import split_options
 from cortex.integrations.json_edit import Json, get_elements, get_members
@@ -79,8 +79,6 @@ def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) ->
             return text
         if isinstance(earlier, dict):
             return _write_entry(servers, text, earlier)
-        if form == "toml":
-            return toml_edit.remove_value(text, place)
         editor = config_syntax.choose_editor(form)
         return editor.remove_empty(editor.remove_value(text, place), before, place[:1])
 
@@ -89,8 +87,6 @@ def build_server_edit(host: ClientProgram, path: Path, launch: LaunchCommand) ->
 
 
 def _write_entry(servers: Servers, text: str, entry: dict[str, Json]) -> str:
-    if servers.form == "toml":
-        return toml_edit.set_value(text, (servers.key, SERVER_NAME), entry)
     return config_syntax.choose_editor(servers.form).set_value(text, (servers.key, SERVER_NAME), entry)
 
 

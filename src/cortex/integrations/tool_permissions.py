@@ -6,13 +6,11 @@ A client's file does not show who added a permission. So Cortex lists its own ad
 import json
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.errors import Conflict
-from cortex.integrations import config_syntax, file_backup, json_edit, toml_edit
+from cortex.integrations import config_syntax, file_backup, json_edit
 from cortex.integrations.clients import Approvals, ClientProgram, Form, Keys
 from cortex.integrations.config_paths import MachinePaths, Scope, list_files
 from cortex.integrations.file_backup import GrantRecord
@@ -180,40 +178,26 @@ def _edit_keys(path: Path, approvals: Approvals, grant: Grant) -> FileEdit:
 def _edit_tables(path: Path, server: tuple[str, str], grant: Grant) -> FileEdit:
     def put(text: str) -> str:
         for tool in grant.adding:
-            if APPROVAL_KEY not in (table := _read_table(text, server, tool)):
-                text = _write_table(text, server, tool, table | {APPROVAL_KEY: APPROVED})
+            if APPROVAL_KEY not in _read_table(text, server, tool):
+                place = (*server, "tools", tool, APPROVAL_KEY)
+                text = config_syntax.choose_editor("toml").set_value(text, place, APPROVED)
         return text
 
-    def take(text: str, _before: str) -> str:
-        is_ours = is_written_by_install(json_edit.get_value(toml_edit.parse(text), server))
+    def take(text: str, before: str) -> str:
+        is_ours = is_written_by_install(json_edit.get_value(config_syntax.parse_toml(text), server))
         for tool in reversed(grant.tools if is_ours else ()):
-            table = _read_table(text, server, tool)
-            if table.pop(APPROVAL_KEY, None) == APPROVED:
-                text = _write_table(text, server, tool, table)
+            if _read_table(text, server, tool).get(APPROVAL_KEY) == APPROVED:
+                editor = config_syntax.choose_editor("toml")
+                text = editor.remove_value(text, (*server, "tools", tool, APPROVAL_KEY))
+                text = editor.remove_empty(text, "", (*server, "tools", tool))
+                text = editor.remove_empty(text, before, (*server, "tools"))
         return text
 
-    return FileEdit(path, put, take, toml_edit.parse)
+    return FileEdit(path, put, take, config_syntax.parse_toml)
 
 
 def _read_table(text: str, server: tuple[str, str], tool: str) -> dict[str, Json]:
-    return get_members(json_edit.get_value(toml_edit.parse(text), (*server, "tools", tool)))
-
-
-def _write_table(text: str, server: tuple[str, str], tool: str, table: dict[str, Json]) -> str:
-    place = (*server, "tools", tool)
-    with suppress(Conflict):
-        after = toml_edit.set_value(text, place, table) if table else toml_edit.remove_value(text, place)
-        if _read_table(after, server, tool) == table:
-            return after
-    # The user wrote `tools` as an inline table or with dotted keys, so a table header cannot be added.
-    entry = get_members(json_edit.get_value(toml_edit.parse(text), server))
-    tools = get_members(entry.pop("tools", None))
-    tools[tool] = table
-    if not table:
-        del tools[tool]
-    if tools:
-        entry["tools"] = tools
-    return toml_edit.set_value(text, server, entry)
+    return get_members(json_edit.get_value(config_syntax.parse_toml(text), (*server, "tools", tool)))
 
 
 def _edit_policy(path: Path, grant: Grant) -> FileEdit:
@@ -235,4 +219,4 @@ def _edit_policy(path: Path, grant: Grant) -> FileEdit:
         gap = [""] if rest and not rest.endswith("\n") else []
         return rest + json_edit.detect_line_end(text).join([*gap, *lines, ""])
 
-    return FileEdit(path, put, take, toml_edit.parse)
+    return FileEdit(path, put, take, config_syntax.parse_toml)

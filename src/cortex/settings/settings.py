@@ -243,6 +243,7 @@ def _get_default_home(user_home: Path | None) -> Path:
 
 
 def _find_cache_folder(environ: Mapping[str, str], user_home: Path | None) -> Path | None:
+    # platformdirs reads only this process's environment, but the resident process needs each caller's.
     value = environ.get("LOCALAPPDATA" if os.name == "nt" else "XDG_CACHE_HOME", "")
     if value and Path(value).is_absolute():
         return Path(value)

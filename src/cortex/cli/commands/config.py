@@ -112,12 +112,13 @@ def write_setting(file: Path, key: str, value: Any) -> bool:
 
     before = toml_file.read(file, SETTINGS_FILE_BYTES_MAX)
     wanted = {name: item for name, item in (parse_config(before, file) | {key: value}).items() if item is not None}
-    after = toml_edit.set_single_value(before, tuple(key.split(".")), value)
+    path = tuple(key.split("."))
+    after = toml_edit.remove_value(before, path) if value is None else toml_edit.set_value(before, path, value)
     edited = None
     with suppress(Invalid):
         edited = parse_config(after, file)
     if edited != wanted:
-        raise Conflict(f"cannot change {key}: it is not in a standard TOML table", f"edit {file}")
+        raise Conflict(f"cannot change {key}: other settings would change too", f"edit {file}")
 
     def refuse_changed() -> None:
         if toml_file.read(file, SETTINGS_FILE_BYTES_MAX) != before:
