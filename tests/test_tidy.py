@@ -33,6 +33,15 @@ def read_sources() -> dict[str, str]:
     return {path.relative_to(ROOT).as_posix(): path.read_text(encoding="utf-8") for path in SOURCES}
 
 
+def test_get_args_never_reads_a_type_statement() -> None:
+    """It would return nothing, without an error."""
+    source = "\n".join(read_sources().values())
+    names = set(re.findall(r"\bget_args\((?:\w+\.)?([A-Z]\w*)\)", source))
+
+    assert "SearchMode" in names
+    assert names.isdisjoint(re.findall(r"(?m)^type (\w+)", source))
+
+
 def test_only_the_registry_runs_sql_on_the_table_of_records() -> None:
     in_sql = re.compile(r"(?i)\b(FROM|INTO|UPDATE|JOIN|TABLE)\s+(\w+\.)?hub_state\b|[\"']hub_state\b|\{RECORD_TABLE\}")
 

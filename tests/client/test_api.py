@@ -184,3 +184,12 @@ def test_manual_resolution_accepts_a_boolean() -> None:
 
     assert [each.truth for each in found] == ["true", "false", "true", "false", "open"]
     assert [each.consensus_score for each in found] == [2.0, 0.0, 2.0, 0.0, 1.0]
+
+
+@pytest.mark.parametrize("kind", [cortex.Cortex, cortex.SyncCortex, cortex.UserMemory, cortex.SyncUserMemory])
+def test_public_signatures_can_be_inspected(kind: type) -> None:
+    methods = [method for name, method in inspect.getmembers(kind, inspect.isfunction) if not name.startswith("_")]
+
+    signatures = [inspect.signature(method) for method in [kind, *methods]]
+
+    assert len(signatures) > 5

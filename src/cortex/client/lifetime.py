@@ -242,8 +242,7 @@ def _enter_parent() -> None:
 
 def _close_all() -> None:
     for lifetime in _unclosed.copy():
-        with suppress(RuntimeError):  # Python 3.12 starts no thread now. The next process links the newest facts.
-            lifetime.close()
+        lifetime.close()
     # Python ends the remaining threads abruptly, which aborts the process if one is in a model's native code.
     forks.GATE.wait_until_idle(EXIT_WAIT_SECONDS)
 

@@ -7,7 +7,7 @@ import sys
 import time
 import urllib.parse
 import weakref
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +30,7 @@ STATEMENTS = 300
 
 # Domain functions take a `Tx`: a connection with an open transaction.
 type Tx = apsw.Connection
+type SqlValue = int | float | str | bytes | None
 
 APPLICATION_ID = 0x43747831  # "Ctx1" in the file header, which identifies a Cortex database
 
@@ -176,8 +177,10 @@ def _configure(connection: apsw.Connection, path: Path, busy_timeout_ms: int, pa
         # Without this, SQLite plans some queries by their bound values and prepares the statement again for each value.
         # That includes the statements that FTS5 runs internally for each word.
         connection.config(apsw.SQLITE_DBCONFIG_ENABLE_QPSG, 1)
-        connection.create_scalar_function(rule_scopes.DISTANCE_FUNCTION, rule_scopes.measure_row, deterministic=True)
-        connection.create_scalar_function(rule_scopes.IS_RULE_FUNCTION, rule_scopes.is_rule_document)
+        measure_row: Callable[..., int] = rule_scopes.measure_row
+        is_rule_document: Callable[..., bool] = rule_scopes.is_rule_document
+        connection.create_scalar_function(rule_scopes.DISTANCE_FUNCTION, measure_row, deterministic=True)
+        connection.create_scalar_function(rule_scopes.IS_RULE_FUNCTION, is_rule_document)
         connection.execute(
             f"{_PRAGMAS} PRAGMA cache_size = -{pages_kib}; PRAGMA wal_autocheckpoint = {LOG_PAGES}"
         ).fetchall()  # if a pragma returns a row, the later pragmas run only after that row is read
@@ -282,8 +285,8 @@ def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:
 type Bindings = Sequence[Any] | Mapping[str, Any]
 
 
-def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> object:
-    row = tx.execute(sql, bindings).fetchone()
+def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> SqlValue:
+    row: Any = tx.execute(sql, bindings).fetchone()
     return None if row is None else row[0]
 
 

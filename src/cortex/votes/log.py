@@ -6,7 +6,7 @@ from json.encoder import encode_basestring
 from typing import Any
 
 from cortex.base import limits, times
-from cortex.db.connect import Tx
+from cortex.db.connect import Bindings, Tx
 from cortex.errors import ClockAhead, Corrupt, Invalid, NotFound
 from cortex.ledger import encoding, merkle
 from cortex.ledger.stored_log import LogLayout, StoredLog
@@ -133,7 +133,7 @@ def append(tx: Tx, log: Log, signed: Signed, ts: str, weight_e6: int | None) -> 
     hashed = merkle.hash_leaf(data)
     log.size += 1
     if isinstance(event, Ballot):
-        row: tuple[object, ...] = (
+        row: Bindings = (
             log.size, "vote", event.fact, event.agent, event.vote, (weight_e6 and weight_e6 / 1e6) or 0.0, weight_e6,
             event.id, bytes.fromhex(event.key), event.author, bytes.fromhex(event.fact_digest),
             event.reason_digest and bytes.fromhex(event.reason_digest), event.at, None, ts, signature, events.VERSION,

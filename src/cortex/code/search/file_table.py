@@ -62,7 +62,8 @@ class FileTable:
 
     def find_rows(self, blobs: NDArray[np.integer]) -> NDArray[np.int32]:
         """Return the row of each blob, or -1 if it is not in the tree."""
-        return self._row_by_blob.take(blobs, mode="clip")
+        rows: NDArray[np.int32] = self._row_by_blob.take(blobs, mode="clip")
+        return rows
 
     def mark_paths(self, condition: Callable[[str], bool]) -> NDArray[np.bool_]:
         """Mark the rows in which any path meets the condition."""
@@ -83,7 +84,7 @@ class FileTable:
 
     def read_row(self, row: int) -> tuple[str, bool, bytes]:
         terms = self._terms[self._term_starts[row] : self._term_starts[row + 1]]
-        return self.languages[row], self.is_test[row], bytes(terms)
+        return self.languages[row], bool(self.is_test[row]), bytes(terms)
 
 
 def _group_identical(view: IndexedTree, texts: dict[str, int]) -> list[list[str]]:

@@ -53,7 +53,7 @@ class CommitHistory:
         self._position_by_id = np.full(self._row_ids.max(initial=0) + 2, -1, np.int32)
         self._position_by_id[self._row_ids] = np.arange(len(self._row_ids))
         lengths = np.fromiter(term_counts.values(), np.float32)
-        self._gains = saturate_counts(1, lengths * len(lengths) / max(lengths.sum(), 1)) / saturate_counts(1, 1)
+        self._gains = saturate_counts(1, lengths * len(lengths) / max(float(lengths.sum()), 1)) / saturate_counts(1, 1)
 
     def find_similar(self, weights: Mapping[str, float]) -> list[CommitMatch]:
         """Find the commits whose subjects best match these terms by BM25. Of equal ones, the newest comes first."""

@@ -65,6 +65,8 @@ def _report_comments(text: str) -> Iterator[Skip]:
     line = 1
     after_plain_text = False
     for token in yaml.scan(text, _LOADER) if "#" in text else ():
+        assert token.start_mark is not None, "the scanner marks every token"
+        assert token.end_mark is not None
         end = token.start_mark.index
         if getattr(token, "style", None) in {"|", ">"}:
             end = text.find("\n", end)  # the header line of a block scalar may also have a comment

@@ -52,7 +52,13 @@ def read_admitting_result(tx: Tx, fact: Fact, key_name: str, admitted_at: str) -
 
 
 def _read_result(tx: Tx, fact: Fact, key_name: str, first_revision: int, until: str) -> CheckResult | None:
-    bindings = {"fact": fact.id, "revision": fact.revision, "key": key_name, "first": first_revision, "until": until}
+    bindings: dict[str, str | int] = {
+        "fact": fact.id,
+        "revision": fact.revision,
+        "key": key_name,
+        "first": first_revision,
+        "until": until,
+    }
     row: Any = tx.execute(_LATEST_VOTE, bindings).fetchone()
     result = row and parse_reason(row[1])
     return result if result and VOTES[result.verdict] == row[0] else None

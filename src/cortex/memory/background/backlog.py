@@ -316,6 +316,8 @@ def _select_still_pending(tx: Tx, embedded: Sequence[Vectored]) -> dict[int, lis
 
 def delete_other_vectors(tx: Tx, name: str, dimension: int | None) -> None:
     """Delete all vectors that do not match this embedder and dimension. Queue their revisions again."""
-    others = tx.execute("SELECT id FROM embedder WHERE name <> ? OR dimension <> ?", (name, dimension)).fetchall()
+    others: list[Any] = tx.execute(
+        "SELECT id FROM embedder WHERE name <> ? OR dimension <> ?", (name, dimension)
+    ).fetchall()
     for (number,) in others:
         vector_store.forget_embedder(tx, number)

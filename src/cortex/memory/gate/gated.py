@@ -152,7 +152,7 @@ def _list_latest(tx: Tx, filters: Filters, view: TimeView, place: int, kind: str
     """Return the sort key and row id of the most recently changed facts of one type in one project."""
     visible, bindings = structs.replace(filters, projects=None).change_reader(reach=EVERYWHERE).to_visible_sql(view)
     within = "r.project_id = :place AND r.type = :kind"
-    named = {"place": place, "kind": kind}
+    named: dict[str, str | int] = {"place": place, "kind": kind}
     source = "FROM revision AS r"
     order = "r.id"
     if change_order.is_merged(tx):

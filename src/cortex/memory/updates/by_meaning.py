@@ -64,7 +64,7 @@ class VectorFinder:
         ]
 
     def _read_pool(self, last: int) -> Iterator[Any]:
-        params = {"model": self._model, "last": last}
+        params: dict[str, Any] = {"model": self._model, "last": last}
         return (row for one in self._projects for row in self._tx.execute(_OF_PROJECT, {**params, "project": one}))
 
     def _search_index(self, text: ComparedText) -> Near:

@@ -1,6 +1,6 @@
 """The operation that counts facts per day, for drawing a timeline."""
 
-from typing import Annotated
+from typing import Annotated, Any
 
 from msgspec import Meta
 
@@ -62,11 +62,11 @@ async def count_days(ctx: Context, request: CountDays) -> DayCounts:
         # The index covers project and id, so only every `step`th row has to be read from the table.
         total = query_integer(tx, f"SELECT count(*) FROM revision WHERE {scope}", parameters)
         step = max(1, total // DAYS_FACTS_MAX)
-        rows = tx.execute(
+        rows: list[Any] = tx.execute(
             f"SELECT substr({column}, 1, 10) AS day, count(*) * :step FROM revision WHERE {scope} AND id % :step = 0"
             " AND day IS NOT NULL GROUP BY day ORDER BY day DESC LIMIT :days",
             {**parameters, "step": step},
         ).fetchall()
-        return DayCounts(days=[DayCount(day=str(day), facts=int(count)) for day, count in reversed(rows)])
+        return DayCounts(days=[DayCount(day=day, facts=count) for day, count in reversed(rows)])
 
     return await ctx.database.read(run)

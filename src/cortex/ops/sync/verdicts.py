@@ -134,7 +134,9 @@ def store_page(tx: Tx, page: HubVerdicts, after: str | None) -> None:
     if page.reset:
         clear_verdicts(tx)
     for verdict in page.verdicts:
-        objection = verdict.objection and msgspec.json.encode(msgspec.structs.astuple(verdict.objection)).decode()
+        objection = None
+        if verdict.objection is not None:
+            objection = msgspec.json.encode(msgspec.structs.astuple(verdict.objection)).decode()
         # Store an objection only if its fact exists here. Otherwise erasing the fact would not delete it.
         tx.execute(
             "INSERT OR REPLACE INTO hub_verdict SELECT ?1, unhex(?2), ?3, ?4, ?5, ?6, ?7,"

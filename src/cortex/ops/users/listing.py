@@ -68,7 +68,7 @@ async def list_users(ctx: Context, request: ListUsers) -> UserPage:
     start = make_name_start(request.prefix)
     # The plus sign makes SQLite start at the cursor, and not at the beginning of an API key's range.
     within, patterns = ctx.reach.to_sql("+p.name")
-    bindings = {
+    bindings: dict[str, str | int] = {
         "after": start + (request.cursor or ""),
         "end": f"{start}g",
         "glob": USER_PROJECT_GLOB,

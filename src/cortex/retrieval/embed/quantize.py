@@ -182,7 +182,8 @@ def _compute_scales(rows: Array, code: int) -> Array:
 
 
 def _quantize(rows: Array, scales: Array, code: int) -> Array:
-    return np.clip(np.rint(rows / scales), -code, code).astype(np.int8)
+    codes: Array = np.clip(np.rint(rows / scales), -code, code).astype(np.int8)
+    return codes
 
 
 class _Source:

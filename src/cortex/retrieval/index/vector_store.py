@@ -45,13 +45,13 @@ def ensure_embedder(tx: Tx, name: str, dimension: int) -> int:
     existing_id = query_value(tx, "SELECT id FROM embedder WHERE name = ? AND dimension = ?", (name, dimension))
     if not isinstance(existing_id, int):
         # If this name was stored with a different dimension, its vectors are no longer comparable.
-        number = query_value(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
+        number = query_integer(tx, "SELECT id FROM embedder WHERE name = ?", (name,))
         forget_embedder(tx, number)
         return ensure_embedder(tx, name, dimension)
     return existing_id
 
 
-def forget_embedder(tx: Tx, number: object) -> None:
+def forget_embedder(tx: Tx, number: int) -> None:
     """Delete an embedder and its vectors, and queue their revisions for embedding again."""
     tx.execute(
         "INSERT OR IGNORE INTO pending SELECT DISTINCT kind, revision_id FROM vector WHERE embedder_id = ?", (number,)
