@@ -1,6 +1,6 @@
 """The distribution's name and version. `cortex --version` and the build read them without other imports."""
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 # `setup.py` sets this in wheels and sdists.
 BUILD = ""
 
