@@ -2,11 +2,11 @@
 .PHONY: test test-all durations test-lowest coverage check audit soak format methods lists lock
 .PHONY: programs environment test-environment model large-models browser redis etcd clients peers
 
-# The tests need onnxruntime, which has no wheel for Python 3.15.
-IS_SUPPORTED := -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null
-NEEDS_PYTHON := the tests need Python 3.11 to 3.14
-PYTHON ?= $(shell for p in python3 python3.14 python3.13 python3.12 python3.11; do \
-	$$p $(IS_SUPPORTED) && { echo $$p; break; }; done)
+# The tests need onnxruntime, which has no wheel for a later Python.
+PYTHON_VERSION := $(shell cat .python-version)
+IS_SUPPORTED := -c 'import sys; sys.exit(not sys.version.startswith("$(PYTHON_VERSION)."))' 2>/dev/null
+NEEDS_PYTHON := the tests need Python $(PYTHON_VERSION)
+PYTHON ?= $(shell for p in python$(PYTHON_VERSION) python3; do $$p $(IS_SUPPORTED) && { echo $$p; break; }; done)
 BIN := .venv/bin
 MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
 TYPE_CHECKS := mypy-linux mypy-win32 mypy-darwin
@@ -139,10 +139,10 @@ CLIENTS_DATE := 2026-12-27
 
 clients: environment
 	@$(MAKE) --silent .venv/clients/ready || \
-		echo "warning: the MCP clients are missing: install Node.js 20 and npm to test with them" >&2
+		echo "warning: the MCP clients are missing: install Node.js 26 and npm to test with them" >&2
 
 .venv/clients/ready: Makefile
-	node -e 'process.exit(Number(parseInt(process.versions.node) < 20))'
+	node -e 'process.exit(Number(parseInt(process.versions.node) < 26))'
 	echo "Installing $(CLIENTS) into $(@D) with npm"
 	npm install --prefix .venv/clients --no-audit --no-fund --loglevel=error --before $(CLIENTS_DATE) $(CLIENTS)
 	touch $@
@@ -169,9 +169,9 @@ $(BIN)/uv: | .venv/created
 	@test ! -x $(BIN)/pip || $(BIN)/python $(IS_SUPPORTED) || \
 		{ echo "$(NEEDS_PYTHON), but .venv has another version: delete .venv, or use a new clone" >&2; exit 1; }
 	@test -x $(BIN)/pip || $(or $(PYTHON),false) $(IS_SUPPORTED) || \
-		{ echo "$(NEEDS_PYTHON): install one, or pass its path as PYTHON=" >&2; exit 1; }
+		{ echo "$(NEEDS_PYTHON): run \`uv python install $(PYTHON_VERSION)\`, or pass its path as PYTHON=" >&2; exit 1; }
 	@test -x $(BIN)/pip || $(PYTHON) -m venv .venv || \
-		{ echo "cannot create .venv: on Debian and Ubuntu, install python3-venv" >&2; exit 1; }
+		{ echo "cannot create .venv: on Debian and Ubuntu, install python$(PYTHON_VERSION)-venv" >&2; exit 1; }
 	$(INSTALL) "pip>=25.1"
 	touch $@
 

@@ -5,6 +5,7 @@ write_earlier_conversation
 start_checking_model 8485
 
 # tests/deploy/test_package.py runs the README's `pip install`, and .ci/run its `make test`.
+python3.14() { mkdir -p .venv/bin && touch .venv/bin/activate; }
 pip() { [[ $* == "install ." ]]; }
 make() { [[ $* == test ]]; }
 
