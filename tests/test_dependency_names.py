@@ -200,7 +200,7 @@ def test_non_public_names_are_limited_to_tested_version(source_uses: dict[str, s
         ("uvicorn", '"uvicorn>=', '"uvicorn>=0.1,<1", "uvicorn>='),
         ("mcp", '"mcp>=', '"mcp>=2.4,<99", "mcp>='),
         ("granian", '["granian>=', '["granian>=2.0,<2.9", "granian>='),
-        ("surrealdb", '["surrealdb>=', '["surrealdb", "surrealdb>='),
+        ("surrealdb", '["surrealdb[embedded]>=', '["surrealdb", "surrealdb[embedded]>='),
     ],
 )
 def test_wider_range_is_found(

@@ -1,6 +1,5 @@
 """Facts and entities in the embedded SurrealDB."""
 
-import os
 import shutil
 import subprocess
 import sys
@@ -70,7 +69,7 @@ def test_revisions_ends_votes_and_retractions_arrive(memory: Memory, mirror: Mir
     }
     shown = memory.call(ShowFact(id=voted))
     assert mirror.query(
-        "SELECT VALUE [verdict, consensus_score, votes_against] FROM type::thing('fact', $id)", id=voted
+        "SELECT VALUE [verdict, consensus_score, votes_against] FROM type::record('fact', $id)", id=voted
     ) == [[shown.verdict, shown.consensus_score, 3]]
 
 
@@ -144,7 +143,7 @@ def test_forgotten_text_leaves_tables_on_sync_and_files_on_rebuild(memory: Memor
     mirror.run("sync")
 
     assert "zanzibar" not in str(mirror.dump()).lower()
-    assert ".clog" in find_traces()
+    assert ".sst" in find_traces()
     mirror.assert_equals_rebuilt()
     assert set() == find_traces()
 
@@ -157,7 +156,7 @@ def test_values_that_surrealdb_cannot_hold_do_not_stop_it(memory: Memory, mirror
 
     mirror.run("sync")
 
-    assert mirror.query("SELECT VALUE [content, meta.large, type::is::string(meta.id)] FROM fact") == [
+    assert mirror.query("SELECT VALUE [content, meta.large, type::is_string(meta.id)] FROM fact") == [
         ["a\ufffdb", str(2**63), True]
     ]
 
@@ -197,15 +196,14 @@ def test_a_different_memory_needs_a_rebuild(memory_factory: MemoryFactory, mirro
     assert mirror.list_contents() == ["second"]
 
 
-@pytest.mark.parametrize("damage", ["torn log", "removed table"])
+@pytest.mark.parametrize("damage", ["deleted files", "fact", "mentions", "cortex_mirror"])
 def test_a_mirror_that_lost_data_is_filled_again(memory: Memory, mirror: Mirror, damage: str) -> None:
     memory.store("one")
     mirror.run("sync")
-    if damage == "torn log":
-        [log] = mirror.folder.rglob("*.clog")
-        os.truncate(log, log.stat().st_size - 200)
+    if damage == "deleted files":
+        shutil.rmtree(mirror.folder / "surrealkv")
     else:
-        mirror.query("REMOVE TABLE fact")
+        mirror.query(f"REMOVE TABLE {damage}")
 
     assert "being rebuilt" in mirror.run("sync")["notes"][0]
     assert mirror.list_contents() == ["one"]
@@ -232,10 +230,20 @@ def test_mistakes_are_explained(memory: Memory, mirror: Mirror, monkeypatch: pyt
     assert "CORTEX_SURREAL_URL" in Mirror(memory.path, surreal_url="").fail("sync")["hint"]
     assert mirror.fail("query", "RETURN 1")["kind"] == "not_found"
     mirror.run("sync")
-    for words in (["SELECT FROM"], ["THROW 'no'; RETURN 1"], ["RETURN 1", "--param", "x"], ["\udcff"]):
+    for words in (["SELECT FROM"], ["THROW 'no'; RETURN 1"], ["/a/"], ["RETURN 1", "--param", "x"], ["\udcff"]):
         assert mirror.fail("query", *words)["kind"] == "invalid"
-    monkeypatch.setitem(sys.modules, "surrealdb", None)
-    assert ".[surreal]" in mirror.fail("sync")["hint"]
+    for module in ("surrealdb", "surrealdb_embedded"):
+        with monkeypatch.context() as missing:
+            missing.setitem(sys.modules, module, None)
+            assert "[surreal]" in mirror.fail("sync")["hint"]
+
+
+def test_results_are_plain_json(memory: Memory, mirror: Mirror) -> None:
+    mirror.run("sync")
+
+    result = mirror.query("[NULL, NONE, d'2026-01-01T01:02:03.123456789Z', <set>[1], fact:one]")
+
+    assert result == [None, None, "2026-01-01T01:02:03.123456Z", [1], "fact:one"]
 
 
 def test_nothing_is_imported_while_the_mirror_is_off(tmp_path: Path) -> None:

@@ -63,7 +63,7 @@ def test_text_is_sent_as_a_parameter_and_the_official_client_reads_it(
     with Surreal(server.url) as client:
         client.signin({"username": "ann", "password": PASSWORD, "namespace": "cortex", "database": "memory"})
         client.use("cortex", "memory")
-        assert client.query("SELECT VALUE content FROM fact") == [text]
+        assert client.query("SELECT VALUE content FROM fact").execute() == [[text]]
     assert server.sign_ins[1] == server.sign_ins[0]
     assert not any("zanzibar" in query.lower() for query, _ in server.queries)
 
@@ -166,7 +166,7 @@ def test_killed_sync_resumes(memory: Memory, server: SurrealServer) -> None:
 @pytest.mark.soak
 def test_the_embedded_engine_survives_being_killed(memory: Memory) -> None:
     def measure_log() -> int:
-        return sum(file.stat().st_size for file in mirror.folder.rglob("*.clog"))
+        return sum(file.stat().st_size for file in mirror.folder.rglob("*.wal"))
 
     mirror = Mirror(memory.path)
     for turn in range(4):
@@ -204,6 +204,7 @@ def test_a_node_stores_while_its_mirror_is_down_and_catches_up(tmp_path: Path, s
         wait_until(lambda: server.queries)
         client.store("one")
         server.fault = lambda _: None
+        wait_until(lambda: mirror.run("status")["synced_at"])  # until then, the tables may be missing
         wait_until(lambda: mirror.list_contents() == ["one"])
         argv.drive(["store", "It runs on PostgreSQL", "--db", str(node.db)])
         wait_until(lambda: mirror.query("SELECT VALUE name FROM entity") == ["PostgreSQL"])

@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager, nullcontext
+from datetime import datetime
 from itertools import chain
 from typing import Any
 
 import msgspec
 from msgspec import Struct
+from surrealdb import Null, PreciseDatetime
 
 from cortex.app import open_app
 from cortex.backup.mirror.embedded import ENGINE_FOLDER
@@ -55,4 +57,11 @@ def query_mirror(settings: Settings, text: str, parameters: Mapping[str, Any]) -
     lock = hold_mirror(settings.mirror_folder) if is_embedded(settings) else nullcontext()
     with lock, closing(make_connection(settings)) as connection:
         results = connection.query(text, parameters, repeatable=False)
-    return msgspec.to_builtins(results[-1], enc_hook=str) if results else None
+    return msgspec.to_builtins(results[-1], enc_hook=_encode_value) if results else None
+
+
+def _encode_value(value: object) -> object:
+    """Convert one of the SDK's own types to a type that JSON has."""
+    if isinstance(value, PreciseDatetime):
+        return datetime.combine(value.date(), value.timetz())
+    return None if value is Null else str(value)

@@ -1,12 +1,12 @@
-"""The in-process SurrealDB engine. It does not lock its files, so callers must hold the mirror's lock."""
+"""The in-process SurrealDB engine. It fails if another process has it open, so callers must hold the mirror's lock."""
 
 import shutil
 from collections.abc import Mapping
 from typing import Any
 
-from surrealdb import BlockingEmbeddedSurrealConnection
+from surrealdb import BlockingEmbeddedSurrealConnection, SurrealError
 
-from cortex.backup.mirror.protocol import bind_value, read_results
+from cortex.backup.mirror.protocol import bind_value, read_response, read_results
 from cortex.errors import Invalid, Unavailable
 from cortex.settings import Settings
 
@@ -25,16 +25,12 @@ class EmbeddedSurreal:
         self._engine = self._engine or self._open()
         try:
             response = self._engine.query_raw(text, bind_value(parameters))
-        except RuntimeError as error:
-            raise Invalid(f"SurrealDB refused the query: {error}") from None
-        except (LookupError, ValueError, BufferError) as error:  # Raised for a duration of zero, for example.
-            raise Invalid(
-                f"the SurrealDB SDK cannot decode the result: {error}", "cast the value with <string>"
-            ) from None
-        return read_results(response["result"])
+        except (SurrealError, ValueError) as error:  # Raised for a regular expression, for example.
+            raise Invalid(f"cannot read SurrealDB's result: {error}", "cast the value with <string>") from None
+        return read_results(read_response(response))
 
     def delete_files(self) -> None:
-        """Delete the engine's files. They are append-only, so this is the only way to remove old text from them."""
+        """Delete the engine's files. Old text stays in them after a record is deleted."""
         self.close()
         discarded = self.folder.with_suffix(".old")  # Rename first, so that a crash cannot leave half a database.
         shutil.rmtree(discarded, ignore_errors=True)
@@ -50,7 +46,7 @@ class EmbeddedSurreal:
             engine = BlockingEmbeddedSurrealConnection(f"surrealkv://{self.folder}")
             engine.connect()
             engine.use(self._settings.surreal_namespace, self._settings.surreal_database)
-        except RuntimeError as error:
+        except SurrealError as error:
             hint = "if it is damaged, delete that folder and run `cortex mirror sync`"
             raise Unavailable(f"cannot open {self.folder}: {error}", hint) from None
         return engine

@@ -45,8 +45,7 @@ class MirrorFollower:
     def _follow(self) -> None:
         """Sync until stopped.
 
-        The mirror stays open unless another process waits for it, because the embedded engine reads all its files on
-        opening.
+        The mirror stays open unless another process waits for it, because the embedded engine is slow to open.
         """
         folder = self._settings.mirror_folder
         with try_following(folder) as is_ours:

@@ -1,6 +1,6 @@
 """A connection pool for SurrealDB servers, which uses their RPC protocol (CBOR over WebSocket).
 
-Only the SDK's codec is used, because its WebSocket client has no timeout.
+Only the SDK's codec is used, because its WebSocket client has no size limit and logs the password at debug level.
 """
 
 import logging
@@ -13,12 +13,13 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import Any
 
+from surrealdb import SurrealError
 from surrealdb.data import cbor
 from websockets import Subprotocol, WebSocketException
 from websockets.sync.client import connect
 from websockets.uri import parse_uri
 
-from cortex.backup.mirror.protocol import bind_value, read_results
+from cortex.backup.mirror.protocol import bind_value, read_response, read_results
 from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.errors import CortexError, Invalid, Unauthenticated, Unavailable
 from cortex.settings import Settings
@@ -30,7 +31,7 @@ RETRY_SECONDS_MAX = 5.0
 REST_SECONDS = 30.0
 
 # Network errors, and the errors from decoding a response that is not SurrealDB's.
-_FAILURES = (OSError, WebSocketException, EOFError, ValueError, LookupError, TypeError, BufferError)
+_FAILURES = (OSError, WebSocketException, SurrealError, ValueError, LookupError, TypeError, AttributeError)
 
 # At debug level, websockets would log the frames, including the password.
 _frame_logger = logging.getLogger("cortex.mirror.frames")
@@ -70,10 +71,7 @@ class _Session:
     def call(self, method: str, *parameters: Any) -> Any:
         self._requests += 1
         request = cbor.encode({"id": str(self._requests), "method": method, "params": parameters})
-        response = cbor.decode(self._exchange(request))
-        if "error" in response:
-            raise Invalid(f"SurrealDB refused the request: {response['error']['message']}")
-        return response["result"] if method == "query" else None
+        return read_response(cbor.decode(self._exchange(request)))
 
     def _exchange(self, request: bytes) -> bytes:
         # `send` has no timeout, and blocks if the server stops reading.

@@ -46,6 +46,13 @@ def bind_value(value: Any, depth: int = 0) -> Any:
     return str(value) if isinstance(value, int) and value not in _INTEGERS else value
 
 
+def read_response(response: dict[str, Any]) -> Any:
+    """Return the result of an RPC request. Raises Invalid if it was refused."""
+    if "error" in response:
+        raise Invalid(f"SurrealDB refused the request: {response['error']['message']}")
+    return response.get("result")
+
+
 def read_results(statements: list[dict[str, Any]]) -> list[Any]:
     """Return each statement's result. Raises Unavailable for a transient failure and Invalid for any other."""
     if errors := [str(statement["result"]) for statement in statements if statement["status"] != "OK"]:

@@ -10,7 +10,8 @@ from cortex.errors import Conflict
 FORMAT = 1
 TABLES = (*NODE_TABLES, *EDGE_TABLES, "cortex_mirror")
 
-_OWN_COMMENT = "COMMENT 'Kept by Cortex'"
+OWN_MARK = "Kept by Cortex"
+_OWN_COMMENT = f"COMMENT '{OWN_MARK}'"
 
 # Sending a batch twice is harmless. The IF rejects a batch that timed out and then arrives after a later one.
 # UPSERT cannot create an edge, and SurrealDB 3 cannot insert one that the same transaction has deleted.
@@ -78,5 +79,5 @@ def has_foreign_definitions(connection: SurrealConnection, namespace: str, datab
         set(names) - own.get(kind, set())
         for level in connection.query("INFO FOR ROOT; INFO FOR NS; INFO FOR DB", {})
         for kind, names in level.items()
-        if kind not in {"nodes", "system"}
+        if kind not in {"compatibility", "config", "nodes", "system"}
     )

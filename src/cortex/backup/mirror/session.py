@@ -7,8 +7,8 @@ from typing import Protocol
 
 import apsw
 
-from cortex.backup.mirror import fact_changes, fact_sync, schema
-from cortex.backup.mirror.embedded import EmbeddedSurreal
+from cortex.backup.mirror import fact_changes, fact_sync, old_engine, schema
+from cortex.backup.mirror.embedded import ENGINE_FOLDER, EmbeddedSurreal
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.manifest import MANIFEST_NAME, MirrorManifest
 from cortex.backup.mirror.pool import SurrealPool
@@ -55,6 +55,11 @@ class MirrorSession:
     notes: list[str] = field(default_factory=list)
 
     def sync_facts(self) -> Iterator[str]:
+        if is_outdated(self.settings):
+            self.writer.require_same_database()
+            old_engine.delete_old_files(self.settings.mirror_folder / ENGINE_FOLDER)
+            self.writer.reset()
+            self.notes.append("The mirror was in SurrealDB 2's format, so it is being rebuilt.")
         if not self.writer.matches_mirror():
             if self.writer.has_history:
                 self.notes.append("SurrealDB does not match the last sync, so the mirror is being rebuilt.")
@@ -78,6 +83,8 @@ class MirrorSession:
         connection = self.connection
         settings = self.settings
         if isinstance(connection, EmbeddedSurreal):
+            if is_outdated(settings):
+                old_engine.delete_old_files(connection.folder)
             schema.read_head(connection)  # Raises if another application's tables use the mirror's names.
             if schema.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):
                 self.notes.append(
@@ -92,6 +99,11 @@ class MirrorSession:
 
 def is_embedded(settings: Settings) -> bool:
     return settings.surreal_url == ("embedded",)
+
+
+def is_outdated(settings: Settings) -> bool:
+    """Check whether the mirror is embedded, and in a format that the engine can no longer open."""
+    return is_embedded(settings) and old_engine.has_old_files(settings.mirror_folder / ENGINE_FOLDER)
 
 
 def make_connection(settings: Settings) -> SurrealConnection:

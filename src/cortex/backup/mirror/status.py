@@ -11,7 +11,7 @@ from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
 from cortex.backup.mirror.lock import try_following
 from cortex.backup.mirror.pool import SurrealPool
 from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
-from cortex.backup.mirror.session import LAST_ERROR, SYNCED_AT, MirrorSession, is_embedded, open_session
+from cortex.backup.mirror.session import LAST_ERROR, SYNCED_AT, MirrorSession, is_embedded, is_outdated, open_session
 from cortex.backup.mirror.writer import MirrorWriter
 from cortex.base import times
 from cortex.db.backup import read_memory_id
@@ -56,7 +56,7 @@ def read_status(settings: Settings) -> MirrorStatus:
         age = round((times.parse(times.now()) - times.parse(synced_at)).total_seconds()) if synced_at else None
         if is_embedded(settings):  # Do not open the engine, because that requires the lock.
             folder = settings.mirror_folder / ENGINE_FOLDER
-            endpoints = {str(folder): _OK if folder.exists() else _UNFILLED}
+            endpoints = {str(folder): _OK if folder.exists() and not is_outdated(settings) else _UNFILLED}
         else:
             endpoints = {url: _check_endpoint(session, url) for url in settings.surreal_url}
         return MirrorStatus(

@@ -49,13 +49,16 @@ class MirrorWriter:
     def matches_mirror(self) -> bool:
         """Check whether the mirror matches the manifest. Raises Conflict if it was filled from another database."""
         head = schema.read_head(self._connection)
-        state = self._state
-        if head.writer is not None and (head.writer, state.memory) != (state.name, self._memory_id):
+        if head.writer is not None:
+            self.require_same_database(head.writer)
+        return head.is_intact and self._state.confirmed <= head.batch <= self._state.attempted
+
+    def require_same_database(self, last_writer: str | None = None) -> None:
+        if self._state.memory != self._memory_id or last_writer not in (None, self._state.name):
             raise Conflict(
                 "the mirror was filled from a different database",
                 "run `cortex mirror rebuild` to overwrite it, or set another surreal.database",
             )
-        return head.is_intact and state.confirmed <= head.batch <= state.attempted
 
     def is_overtaken(self) -> bool:
         """Check whether another process has sent batches since this writer was created."""

@@ -3,6 +3,7 @@
 import signal
 import sys
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 import click
 import msgspec
@@ -15,6 +16,9 @@ from cortex.cli.run import print_result
 from cortex.db.database import Database
 from cortex.errors import Invalid
 from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.backup.mirror.commands import MirrorSynced
 
 
 @click.command(cls=CommandLine)
@@ -77,6 +81,7 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
     """
     settings = _load_settings(ctx)
     from cortex.backup.mirror.commands import embed_parameters, query_mirror
+    from cortex.backup.mirror.session import is_outdated
 
     try:
         text = sys.stdin.read().removeprefix("\ufeff") if surrealql == "-" else surrealql
@@ -84,19 +89,23 @@ def query(ctx: click.Context, surrealql: str, param: tuple[str, ...], embed: tup
     except UnicodeError:
         raise Invalid("the query or a parameter is not valid UTF-8", "convert it to UTF-8") from None
     parameters = {**_split_pairs(param), **embed_parameters(settings, _split_pairs(embed))}
+    if is_outdated(settings):
+        terminal.note(_sync(settings, rebuild=False).notes)
     result = msgspec.json.encode(query_mirror(settings, text, parameters))
     terminal.say_json(msgspec.json.format(result).decode())
 
 
 def _sync_once(ctx: click.Context, *, rebuild: bool) -> int:
-    settings = _load_settings(ctx)
+    return print_result(_sync(_load_settings(ctx), rebuild=rebuild), as_json=read_globals(ctx).json)
+
+
+def _sync(settings: Settings, *, rebuild: bool) -> MirrorSynced:
     from cortex.backup.mirror.commands import open_deriver, sync_mirror
 
     with show_progress() as progress:
         with open_deriver(settings, progress) as derive:
             derive()
-        result = sync_mirror(settings, progress, rebuild=rebuild)
-    return print_result(result, as_json=read_globals(ctx).json)
+        return sync_mirror(settings, progress, rebuild=rebuild)
 
 
 def _load_settings(ctx: click.Context) -> Settings:
