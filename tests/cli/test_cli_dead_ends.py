@@ -6,7 +6,9 @@ import re
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
+import psutil
 import pytest
 from tests.cli.argv import drive
 from tests.cli.test_cli_guesses import read_fact, type_command
@@ -176,7 +178,6 @@ def test_paused_hooks_are_silent_and_reported(process):
     assert b"Monday" in process("hook", "claude-code", "SessionStart", input=event).stdout
 
 
-@pytest.mark.skipif(sys.platform == "win32", reason="Windows lists only the resident process")
 def test_ps_lists_an_mcp_server():
     command = [sys.executable, "-P", "-m", "cortex", "--project", "shop", "mcp", "start"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as server:
@@ -184,8 +185,29 @@ def test_ps_lists_an_mcp_server():
         server.stdin.flush()
         server.stdout.readline()
         roles = {process["pid"]: process["role"] for process in read_json("ps")["processes"]}
+        pids = [server.pid, *(child.pid for child in psutil.Process(server.pid).children())]  # Windows has a launcher
 
-    assert roles[server.pid] == "MCP server"
+    assert [roles.get(pid) for pid in pids].count("MCP server") == 1
+
+
+def test_ps_lists_windows_processes_without_their_launchers(monkeypatch: pytest.MonkeyPatch):
+    user = psutil.Process().username()
+    script = r"C:\Users\Ann Lee\.venv\Scripts\cortex.exe"
+    table = [
+        (10_000_001, 1, user, [script, "serve"]),
+        (10_000_002, 10_000_001, user, [r"C:\Users\Ann Lee\.venv\Scripts\python.exe", script, "serve"]),
+        (10_000_003, 10_000_002, user, [r"C:\Program Files\Python\python.exe", script, "serve"]),
+        (10_000_004, 1, user, [r"C:\Python\pythonw.exe", "-P", "-m", "cortex.cli.resident"]),
+        (10_000_005, 1, "another user", [r"C:\Python\python.exe", "-m", "cortex", "ui"]),
+        (10_000_006, 1, user, None),
+    ]
+    infos = [dict(zip(["pid", "ppid", "username", "cmdline"], row, strict=True)) for row in table]
+    monkeypatch.setattr(psutil, "process_iter", lambda _: [SimpleNamespace(info=info) for info in infos])
+    monkeypatch.setattr("cortex.cli.commands.processes.sys", SimpleNamespace(platform="win32"))
+
+    roles = {process["pid"]: process["role"] for process in read_json("ps")["processes"]}
+
+    assert roles == {10_000_003: "server", 10_000_004: "resident process"}
 
 
 def test_uninstall_names_a_database_outside_the_home():

@@ -1,4 +1,4 @@
-"""The code for systems without inotify, /proc, a kernel limit on memory, or Linux's way to report a hang-up."""
+"""The code for systems without inotify, a kernel limit on memory, or Linux's way to report a hang-up."""
 
 import os
 import select
@@ -25,11 +25,6 @@ from cortex.mcp.transports import descriptors
 from cortex.requests import ReadFile, ShowFileHistory
 
 needs_posix = pytest.mark.skipif(sys.platform == "win32", reason="Windows has no such call")
-
-
-@pytest.fixture
-def no_proc(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(process_memory, "_PROC", tmp_path / "missing")
 
 
 def test_a_database_asks_for_full_syncs(tmp_path: Path) -> None:
@@ -79,15 +74,13 @@ def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPat
     assert after is True
 
 
-@pytest.mark.usefixtures("no_proc")
-def test_memory_is_measured_without_proc() -> None:
+def test_memory_is_measured() -> None:
     before = process_memory.measure_resident_mb()
     ballast = os.urandom(1 << 20) * 200
 
     assert process_memory.measure_resident_mb() - before == pytest.approx(len(ballast) >> 20, abs=100)
 
 
-@pytest.mark.usefixtures("no_proc")
 def test_a_child_over_its_limit_is_ended_without_the_kernel(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "greedy.py").write_text("import sys\nballast = b'x' * (200 << 20)\nsys.stdin.read()\n")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))

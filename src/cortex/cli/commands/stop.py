@@ -46,7 +46,7 @@ def stop(ctx: click.Context, *, list_only: bool) -> int:
     if list_only:
         from cortex.cli.commands.processes import print_processes  # stopping does not need it
 
-        return print_processes(load(options).settings.home, as_json=options.json)
+        return print_processes(as_json=options.json)
     stopped = stop_background(load(options).settings)
     if options.json:
         terminal.say_json(msgspec.json.encode(stopped).decode())
