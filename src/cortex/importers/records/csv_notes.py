@@ -64,6 +64,8 @@ def _find_separator(head: str, options: ReadOptions) -> str:
         return parse_separator(options.separator)
     if declared := _SEP_LINE.match(head):
         return declared[1]
+    # csv.Sniffer splits `Miete;1200,50` at the comma, and gives up on a title row or on rows of unequal width.
+    # CleverCSV needs a compiler on some platforms.
     ratings = {mark: _rate_rows(_sample_rows(head, mark), options) for mark in "\t;,|" if mark in head}
     best = max(ratings, key=lambda mark: ratings[mark], default=None)
     return best if best is not None and ratings[best] > (0, 0.6) else _NO_SEPARATOR
