@@ -196,7 +196,7 @@ def test_an_unclosed_comment_is_a_loss(tmp_path: Path, name: str, opener: str) -
 )
 def test_html_is_read_in_its_declared_charset(tmp_path: Path, declaration: str, encoding: str, text: str) -> None:
     assert texts(tmp_path, "n.html", f"{declaration}<p>{text}".encode(encoding)) == [text]
-    assert (encoding == "utf-8") == ("although it declares" in notices(tmp_path / "n.html", "html"))
+    assert ("read as" in notices(tmp_path / "n.html", "html")) == (encoding != "utf-8")
 
 
 @pytest.mark.parametrize("name", ["n.txt", "stdin"])

@@ -336,3 +336,33 @@ def test_a_date_that_the_user_set_stays(memory: Memory) -> None:
     take(memory, "a.csv", "text\nUse port 2222\n", end_missing=True)
 
     assert find(memory, "2222").valid_from.startswith("2024-01-02")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"), [("n.txt", "{}\n"), ("n.csv", "id,content\n1,{}\n"), ("Büro.md", "## Lunch\n\n{}\n")]
+)
+def test_another_guess_of_the_encoding_rewrites_no_fact(memory: Memory, name: str, text: str) -> None:
+    path = memory.path.parent / name
+    path.write_text(text.format("The café opens at 9"), encoding="cp1252")
+    memory.call(ImportFiles(paths=[str(path)], encoding="windows-1251"))
+    before = list_texts(memory)
+
+    refused = memory.call(ImportFiles(paths=[str(path)]))
+
+    assert "it was read as cp1251 before" in refused.files[0].error
+    assert list_texts(memory) == before
+
+    memory.clock.advance(minutes=1)
+    memory.call(ImportFiles(paths=[str(path)], encoding="windows-1252"))
+
+    assert find(memory, "The café opens at 9")
+
+
+def test_an_edit_in_a_guessed_encoding_replaces_its_fact(memory: Memory) -> None:
+    path = memory.path.parent / "n.csv"
+    for hour in (9, 10):
+        path.write_text(f"id,content\n1,The café opens at {hour}\n", encoding="cp1252")
+        memory.clock.advance(minutes=1)
+        memory.call(ImportFiles(paths=[str(path)]))
+
+    assert list_texts(memory) == ["The café opens at 10"]

@@ -1,24 +1,30 @@
-"""Detection of a text file's encoding from its byte order mark, the user's choice, or its content."""
+"""The encoding of a text file: from its byte order mark, the user's choice, or chardet's guess.
+
+chardet is imported late, because it is slow to load and UTF-8 does not need it.
+"""
 
 import codecs
 import re
+from collections.abc import Iterable
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
 from cortex.errors import Invalid
-from cortex.importers import legacy_encodings
-from cortex.importers.items import sanitize_label
 
 UTF8 = "utf-8"
 # The error handler for all decoding. An invalid byte becomes a lone surrogate, which `check_item` reports.
 MARK_BAD_BYTES = "cortex-mark-bad-bytes"
+# The encodings that can be guessed. chardet knows many rarer ones, which would win by chance on a short note.
+LEGACY_CODECS = (
+    "cp1250", "cp1251", "cp1252", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "iso8859-2", "iso8859-15",
+    "mac-roman", "cp850", "cp866", "cp874", "koi8-r", "cp932", "euc_jp", "gb18030", "cp950", "cp949",
+)  # fmt: skip
 
 _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
-# The best encoding must beat the runner-up by this many bits.
-_MARGIN_MIN = 3.0
-# If the best encoding wins by fewer bits than this, the report also mentions the runner-up.
-_MARGIN_SURE = 12.0
+# This is added to chardet's confidence in Windows-1252. Without it, an English note with one `’` is read as Mac Roman.
+_WINDOWS_1252_BONUS = 0.02
 # UTF-32 comes first, because its byte order mark begins with that of UTF-16.
 _MARKS = {
     codecs.BOM_UTF8: UTF8,
@@ -27,19 +33,17 @@ _MARKS = {
     codecs.BOM_UTF16_LE: "utf-16-le",
     codecs.BOM_UTF16_BE: "utf-16-be",
 }
-_ALIASES = {"ansi": "cp1252", "sjis": "cp932", "utf-8-bom": UTF8, "utf-8-sig": UTF8, **legacy_encodings.SUPERSETS}
-_BAD_BYTE = re.compile("[\udc00-\udcff]")
-_COMMENT = re.compile(rb"<!--.*?-->", re.DOTALL)
-_CHARSET = re.compile(
-    rb"""<(?:meta\s[^<>]*?charset|\?xml\s[^<>]*?encoding)\s*=\s*["']?([\w.:-]{1,40})""", re.IGNORECASE
-)
-_EMACS_CODING = re.compile(rb"[#.][^\n]{0,80}-\*-[^\n]{0,80}\bcoding: *([\w-]{1,40})")
-# Browsers read these encodings as their supersets, and pages rely on that.
-_BROWSER_CODECS = {
-    "iso8859-1": "cp1252", "ascii": "cp1252", "iso8859-9": "cp1254", "gb2312": "gb18030", "shift_jis": "cp932",
-    "euc_kr": "cp949",
+_WIDE_CODECS = frozenset(_MARKS.values()) - {UTF8}
+# Windows programs write supersets of the Asian encodings, but label them with the base encoding's name.
+_ALIASES = {
+    "ansi": "cp1252", "utf-8-bom": UTF8, "utf-8-sig": UTF8,
+    "sjis": "cp932", "shift-jis": "cp932", "gbk": "gb18030", "big5": "cp950", "euc-kr": "cp949",
 }  # fmt: skip
-_DAMAGED = "some bytes are not UTF-8, and no other encoding fits the whole file; if you know it, pass --encoding"
+# chardet reports these two families by a rare member, which has other punctuation.
+_USUAL_CODECS = {"big5hkscs": "cp950", "euc_jis_2004": "euc_jp"}
+_NON_ASCII_PASSAGE = re.compile(rb"[ -~]{0,40}(?:[\x80-\xff][ -~]{0,40})+")
+# A two-byte character that is repeated, as in a line drawn with `━`. It would outweigh the words around it.
+_RUN = re.compile(rb"([\x80-\xff][@-~\x80-\xff])\1{2,}+")
 
 
 class FoundEncoding(NamedTuple):
@@ -70,120 +74,101 @@ def look_up_codec(name: str) -> str:
     return codec
 
 
+def read_byte_order_mark(head: bytes) -> str | None:
+    return next((codec for mark, codec in _MARKS.items() if head.startswith(mark)), None)
+
+
 def find_unicode_codec(head: bytes) -> str | None:
-    """Return the codec indicated by a byte order mark, or UTF-16 if NUL bytes alternate with text."""
-    if marked := next((codec for mark, codec in _MARKS.items() if head.startswith(mark)), None):
+    """Return the codec of a byte order mark, or that of UTF-16 or UTF-32 text without one."""
+    marked = read_byte_order_mark(head)
+    if marked or head[:_SAMPLE_BYTES].count(0) < 2:  # UTF-8 with one stray NUL could pass as UTF-16
         return marked
-    head = head[:_SAMPLE_BYTES]
-    even = head[::2].count(0)
-    odd = head[1::2].count(0)
-    if len(head) % 2 or max(even, odd) < max(2, len(head) // 50, 4 * min(even, odd)):
-        return None
-    codec = "utf-16-le" if odd > even else "utf-16-be"
-    return codec if "".join(head.decode(codec, "ignore").replace("\u200d", "").split()).isprintable() else None
+    import chardet
+
+    codec = chardet.detect(head, max_bytes=_SAMPLE_BYTES, compat_names=False)["encoding"]
+    return codec if codec in _WIDE_CODECS else None
 
 
 def find_encoding(path: Path, encoding: str | None = None) -> FoundEncoding:
-    """Determine a file's encoding. Raises Invalid, listing the candidates, if several fit equally well."""
+    """Determine a file's encoding. `encoding` is the user's choice, which overrides a guess."""
     with path.open("rb") as file:
         head = file.read(_SAMPLE_BYTES)
-    if codec := find_unicode_codec(head):
+    if codec := read_byte_order_mark(head):
         return FoundEncoding(codec)
-    if encoding is not None:
-        codec = look_up_codec(encoding)
-        return FoundEncoding(f"{codec}-le" if codec in {"utf-16", "utf-32"} else codec)
-    if declared := _find_declared_encoding(path, head):
-        return declared
-    if head.isascii() and b"\x1b$B" in head:
+    chosen = None if encoding is None else look_up_codec(encoding)
+    # One choice applies to a whole folder, and UTF-16 is never readable in an 8-bit encoding.
+    if chosen not in _WIDE_CODECS and (codec := find_unicode_codec(head)):
+        return FoundEncoding(codec, f"read as {codec}")
+    if chosen is not None:
+        return FoundEncoding(f"{chosen}-le" if chosen in {"utf-16", "utf-32"} else chosen)
+    if head.isascii() and b"\x1b$B" in head:  # this encoding has only 7 bits, so it would pass as UTF-8
         return FoundEncoding("iso2022_jp", "read as iso-2022-jp")
-    return FoundEncoding(UTF8) if _is_valid(path, UTF8) or _is_cut_utf8(path) else _guess_encoding(path)
+    if _is_utf8(path):
+        return FoundEncoding(UTF8)
+    with path.open("rb") as file:
+        sample = take_sample(iter(partial(file.readline, _CHUNK_BYTES), b""))
+    codec = guess_codec(sample)
+    if codec == UTF8:
+        return FoundEncoding(UTF8, "some bytes are not UTF-8; if the file has another encoding, pass --encoding")
+    codec = _find_page_charset(head) or codec
+    name = codec.replace("cp125", "windows-125")
+    example = next((word for word in sample.decode(codec, "replace").split() if not word.isascii()), "")
+    return FoundEncoding(codec, f"read as {name} ({example[:16]!r}); if that is wrong, pass --encoding")
 
 
-def _find_declared_encoding(path: Path, head: bytes) -> FoundEncoding | None:
-    """Return the encoding that an HTML page or an Emacs file declares, if the file is valid in it."""
-    is_page = path.suffix.lower() in {".html", ".htm", ".xhtml"} or head.lstrip().startswith(b"<")
-    declared = _CHARSET.search(_COMMENT.sub(b"", head)) if is_page else _EMACS_CODING.match(head)
-    if declared is None:
+def take_sample(lines: Iterable[bytes]) -> bytes:
+    """Collect the first passages that are not ASCII. chardet misses a foreign sentence in a page of English or code."""
+    sample = b"\n"
+    for line in lines:
+        if not line.isascii():
+            sample += b"\n".join(_NON_ASCII_PASSAGE.findall(line)) + b"\n"
+        if len(sample) > _SAMPLE_BYTES:
+            break
+    return sample[: 2 * _SAMPLE_BYTES]
+
+
+@lru_cache(maxsize=64)
+def guess_codec(sample: bytes) -> str:
+    """Guess the codec of a text that is not valid UTF-8. The result is UTF-8 if that is only damaged."""
+    if _is_mostly_utf8(sample):  # chardet rules UTF-8 out at the first bad byte, and would garble all the rest
+        return UTF8
+    import chardet
+
+    text = _RUN.sub(rb"\1", sample)
+    guesses = chardet.detect_all(
+        text, ignore_threshold=True, max_bytes=_SAMPLE_BYTES, compat_names=False, include_encodings=LEGACY_CODECS
+    )
+    best = max(guesses, key=lambda guess: guess["confidence"] + _WINDOWS_1252_BONUS * (guess["encoding"] == "cp1252"))
+    codec = best["encoding"] or UTF8
+    return _USUAL_CODECS.get(codec, codec)
+
+
+def _find_page_charset(head: bytes) -> str | None:
+    """Return the legacy encoding that an HTML or XML file declares."""
+    if not head.lstrip().startswith(b"<"):
         return None
-    label = re.sub(r"-(?:unix|dos|mac)$", "", declared[1].decode().lower())
-    try:
-        codec = look_up_codec(label.removeprefix("x-"))
-    except Invalid:
+    import chardet
+
+    page = chardet.detect(head, compat_names=False, prefer_superset=True)
+    codec = page["encoding"] or UTF8
+    if page["mime_type"] not in {"text/html", "text/xml"} or codec.startswith("utf"):
         return None
-    codec = _BROWSER_CODECS.get(codec, codec)
-    if codec.startswith(("utf", "iso2022")):
-        return None  # these are recognized by their bytes
-    # An editor that saves a file as UTF-8 leaves the declaration as it was.
-    if _is_valid(path, UTF8):
-        is_plain = _is_valid(path, "ascii")
-        return FoundEncoding(UTF8, None if is_plain else f"read as utf-8, although it declares {label}")
-    return FoundEncoding(codec) if _is_valid(path, codec) else None
+    return _USUAL_CODECS.get(codec, codec)
 
 
-def _is_valid(path: Path, codec: str) -> bool:
-    decoder = codecs.getincrementaldecoder(codec)()
+def _is_utf8(path: Path) -> bool:
     try:
-        with path.open("rb") as file:
-            while chunk := file.read(_CHUNK_BYTES):
-                decoder.decode(chunk)
-        decoder.decode(b"", final=True)
+        with path.open(encoding=UTF8, newline="") as file:
+            while file.read(_CHUNK_BYTES):
+                pass
     except UnicodeDecodeError:
         return False
     return True
 
 
-def _is_cut_utf8(path: Path) -> bool:
-    """Check whether a file has other characters than ASCII, and is valid UTF-8 except that it ends inside one."""
-    decoder = codecs.getincrementaldecoder(UTF8)()
-    is_ascii = True
-    try:
-        with path.open("rb") as file:
-            while chunk := file.read(_CHUNK_BYTES):
-                is_ascii &= decoder.decode(chunk).isascii()
-    except UnicodeDecodeError:
-        return False
-    return not is_ascii
-
-
-def _guess_encoding(path: Path) -> FoundEncoding:
-    words = _sample_words(path)
-    sample = b" ".join(words)
-    as_utf8 = sample.decode(UTF8, MARK_BAD_BYTES)
-    bad = len(_BAD_BYTE.findall(as_utf8))
-    good = sum(not char.isascii() for char in as_utf8) - bad
-    fits = [] if good > 2 * bad else legacy_encodings.rank_encodings(sample)
-    # Non-ASCII Latin text is never valid UTF-8 by chance. A valid UTF-8 word thus means mixed encodings.
-    mixed = any(not _BAD_BYTE.search(word.decode(UTF8, MARK_BAD_BYTES)) for word in words)
-    if not fits or (mixed and fits[0].name == "windows-1252"):
-        return FoundEncoding(UTF8, _DAMAGED)
-    best = fits[0]
-    if rivals := [fit for fit in fits[1:3] if fit.cost - best.cost < _MARGIN_MIN]:
-        readings = [_describe(best, rivals[0].words), *(_describe(fit, best.words) for fit in rivals)]
-        raise Invalid(
-            f"{str(path)!r} is not UTF-8, and could be {' or '.join(readings)}",
-            f"specify the right one, as in --encoding {best.name}",
-        )
-    if len(fits) > 1 and fits[1].cost - best.cost < _MARGIN_SURE:
-        reading = f"{_describe(best, fits[1].words)}, not as {_describe(fits[1], best.words)}"
-    else:
-        reading = _describe(best, "")
-    return FoundEncoding(look_up_codec(best.name), f"read as {reading}; if that is wrong, pass --encoding")
-
-
-def _sample_words(path: Path) -> list[bytes]:
-    words: list[bytes] = []
-    size = 0
-    with path.open("rb") as file:
-        while chunk := file.read(_CHUNK_BYTES) + file.readline(_CHUNK_BYTES):
-            for word in () if chunk.isascii() else chunk.split():
-                if not word.isascii():
-                    words.append(word[: 4 * _SAMPLE_BYTES])
-                    size += len(word)
-                    if size > _SAMPLE_BYTES:
-                        return words
-    return words
-
-
-def _describe(fit: legacy_encodings.EncodingFit, other_reading: str) -> str:
-    word = next((word for word in fit.words.split() if word not in other_reading), fit.words)
-    return f"{fit.name} ({sanitize_label(word)[:16]!r})"
+def _is_mostly_utf8(sample: bytes) -> bool:
+    """Check whether more of the non-ASCII words or characters are valid UTF-8 than other encodings yield by chance."""
+    text = sample.decode(UTF8, "replace")
+    is_valid = ["\ufffd" not in word for word in re.split(r"[ \n]", text) if not word.isascii()]
+    non_ascii = sum(not char.isascii() for char in text)
+    return 3 * sum(is_valid) >= len(is_valid) or non_ascii > 3 * text.count("\ufffd")

@@ -108,6 +108,7 @@ class Notice(msgspec.Struct, frozen=True):
     """A note about how a file was read, such as its encoding. It is shown once and not counted as an entry."""
 
     text: str
+    guessed_codec: str | None = None
 
 
 Entry = Item | Skip | Passage | Notice

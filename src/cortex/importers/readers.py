@@ -85,7 +85,7 @@ def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Ite
             codec, remark = decoding.find_encoding(path, options.encoding)
             options = structs.replace(options, encoding=codec)
             if remark:
-                yield Notice(remark)
+                yield Notice(remark, guessed_codec=codec)
             if _READERS[form] != _READ_NOTE and form != "decisions":  # documents are checked when they are parsed
                 _refuse_conflict(path, codec, is_table=form in {"csv", "tsv"})
         reader = pkgutil.resolve_name(_READERS[form])

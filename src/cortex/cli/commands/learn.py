@@ -272,7 +272,7 @@ def read_reply(name: str) -> str:
         if name != "-" and Path(name).is_file():  # guessing a legacy encoding reads the file again
             codec = find_encoding(Path(name)).codec
         return content.decode(codec).removeprefix("\ufeff")
-    except Invalid, UnicodeDecodeError:
+    except UnicodeDecodeError:
         raise Invalid("cannot determine the reply's encoding", "save it as UTF-8") from None
 
 

@@ -27,7 +27,7 @@ _DERIVING_FILES = (
     "code/answers/overview.py",
     "code/units.py",
     "base/sensitive/secret_files.py",
-    "importers/legacy_encodings.py",
+    "importers/decoding.py",
     "code/form/*.py",
     "code/languages/**/*.py",
     "code/syntax/*.py",
@@ -127,11 +127,12 @@ class IndexFile:
 
 @cache
 def compute_version() -> str:
-    """Hash the code and grammar versions that build the index, so that any change to them triggers a rebuild."""
+    """Hash the code and library versions that build the index, so that any change to them triggers a rebuild."""
     digest = hashlib.sha256(_hash_files(_DERIVING_FILES).encode())
     spec = importlib.util.find_spec("tree_sitter")
     if spec and spec.origin:
-        for distribution in sorted(Path(spec.origin).parents[1].glob("tree_sitter*.dist-info")):
+        packages = Path(spec.origin).parents[1]
+        for distribution in sorted([*packages.glob("tree_sitter*.dist-info"), *packages.glob("chardet-*.dist-info")]):
             digest.update(distribution.name.encode())
     return digest.hexdigest()
 

@@ -2,30 +2,16 @@
 
 import codecs
 import re
-from functools import lru_cache
+
+from cortex.importers.decoding import guess_codec, read_byte_order_mark, take_sample
 
 # Git checks the same number of bytes for a NUL.
 _SNIFF_BYTES = 8_000
-# UTF-32 comes first, because its little-endian byte order mark starts with that of UTF-16.
-_BYTE_ORDER_MARKS = (
-    (codecs.BOM_UTF32_LE, "utf-32-le"),
-    (codecs.BOM_UTF32_BE, "utf-32-be"),
-    (codecs.BOM_UTF16_LE, "utf-16-le"),
-    (codecs.BOM_UTF16_BE, "utf-16-be"),
-    (codecs.BOM_UTF8, "utf-8"),
-)
 # An encoding declaration in one of the first two lines, as Python, Ruby, Emacs and Vim recognize it.
 _CODING_COOKIE = re.compile(rb"(?:[^\n]*\n)??[ \t\f]*(?:#|//|/\*|--)[^\n]*?coding[:=][ \t]*([-\w.]+)")
 _COOKIE_BYTES = 512
 # These codecs are not accepted in a declaration, because some take quadratic time or move line breaks.
 _NOT_CHARACTER_SETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "utf-7", "utf-16", "utf-32")
-# An encoding is guessed from about this many bytes of a file's non-ASCII words.
-_SAMPLE_BYTES = 600
-# In scripts without spaces, a word can be a whole paragraph.
-_WORD_BYTES_MAX = 4_000
-_NON_ASCII_WORD = re.compile(rb"(?<![0-9@-~])[0-9@-~]*+[\x80-\xff][0-9@-~\x80-\xff]*")
-# Text in other encodings is valid UTF-8 only here and there, so a file with this many characters per error is UTF-8.
-_CHARACTERS_PER_ERROR_MIN = 4
 
 
 def detect_encoding(data: bytes) -> str:
@@ -44,11 +30,7 @@ def guess_encoding(data: bytes) -> str | None:
         return None
     if (declared := _read_cookie(data)) and _can_decode(data, declared):
         return None
-    text = data.decode(errors="replace")
-    errors = text.count("\ufffd")
-    if len(text) - len(text.encode("ascii", "ignore")) - errors >= errors * _CHARACTERS_PER_ERROR_MIN:
-        return "utf-8"
-    return _choose_legacy_encoding(_sample_words(data)) or detect_encoding(data)
+    return guess_codec(take_sample(data.splitlines()))
 
 
 def is_binary(data: bytes) -> bool:
@@ -70,30 +52,9 @@ def normalize_source(data: bytes) -> bytes:
     return decode_source(data).encode()
 
 
-def _sample_words(data: bytes) -> bytes:
-    from cortex.importers.legacy_encodings import shorten_runs  # few files need it
-
-    sample = b""
-    for word in _NON_ASCII_WORD.finditer(data):
-        if len(sample) > _SAMPLE_BYTES:
-            break
-        if len(word[0]) <= _WORD_BYTES_MAX:  # a cut could split a character
-            sample += shorten_runs(word[0]) + b" "
-    return sample
-
-
-@lru_cache(maxsize=256)
-def _choose_legacy_encoding(sample: bytes) -> str | None:
-    from cortex.importers.legacy_encodings import SUPERSETS, rank_encodings  # few files need it
-
-    fits = rank_encodings(sample)
-    return SUPERSETS.get(fits[0].name, fits[0].name) if fits else None
-
-
 def _detect_unicode_form(data: bytes) -> str | None:
-    for mark, encoding in _BYTE_ORDER_MARKS:
-        if data.startswith(mark):
-            return encoding
+    if marked := read_byte_order_mark(data):
+        return marked
     # UTF-16 source without a byte order mark starts with Latin characters, each paired with a NUL byte.
     if re.match(rb"(?:[\t-\xff]\0){8}", data):
         return "utf-16-le"

@@ -28,7 +28,7 @@ def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict
         codec, remark = decoding.find_encoding(path, options.encoding)
         options = structs.replace(options, encoding=codec)
         if remark:
-            groups[None].append(Notice(remark))
+            groups[None].append(Notice(remark, guessed_codec=codec))
     dates = DateReader(options, zone=UTC if form == "openmemory" else None)
     for record in _read_records(path, form, options):
         user, entry = (None, record) if isinstance(record, Skip) else _build_entry(record, name, dates)

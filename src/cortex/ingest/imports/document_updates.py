@@ -164,6 +164,8 @@ class DocumentUpdate:
         unseen = (one for one in own if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
         entries = [self._describe_new(tx, item) for item in self._unpaired]
+        if task.guessed_codec:
+            suspect_files.refuse_changed_guess(task.name, task.guessed_codec, entries, old)
         pairs = pairing.pair(entries, old)
         if task.open_line:
             self._check_end(tx, old, pairs)

@@ -82,6 +82,7 @@ class ImportTask:
         self.file_digest = b""
         # The end of the file's last line, if no line break follows it.
         self.open_line = ""
+        self.guessed_codec: str | None = None
         self.skips: list[Skipped] = []
         self.outdated: list[str] | None = None
         # The agents and votes of a Cortex 4 database.
@@ -126,6 +127,7 @@ class ImportTask:
                 self.empty_sections.add(entry.source)
             elif isinstance(entry, Notice):
                 self.notice(entry.text)
+                self.guessed_codec = entry.guessed_codec or self.guessed_codec
             else:
                 if isinstance(entry, Item) and entry.meta and REVIEW_EXPORT_KEY in entry.meta:
                     self._collect_review(entry)

@@ -1,4 +1,4 @@
-"""Recognizes a file that must not overrule the facts of its name: one that is cut off, or another file altogether."""
+"""Recognizes a file that must not overrule the facts of its name: one that is cut off, misread, or another file."""
 
 import os
 import re
@@ -9,6 +9,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.db.connect import Tx
+from cortex.errors import Conflict
 from cortex.importers import decoding, likeness
 from cortex.importers.items import Entry, Item, Skip
 from cortex.ingest.imports import known_facts
@@ -121,6 +122,26 @@ def _find_added_cells(row: Item) -> str:
     if row.previous is None or not row.content.startswith(row.previous.content):
         return ""
     return row.content.removeprefix(row.previous.content)
+
+
+def refuse_changed_guess(name: str, codec: str, new: list[NewEntry], old: list[OldEntry]) -> None:
+    """Raise Conflict if a stored line has the bytes of a new one, but was read in another encoding than `codec`."""
+    stored = _collect_non_ascii_lines(old)
+    current = _collect_non_ascii_lines(new)
+    added = "\n".join(current - stored).encode(codec, "replace")
+    removed = stored - current
+    for earlier in (decoding.UTF8, *decoding.LEGACY_CODECS):
+        if not removed.isdisjoint(added.decode(earlier, "replace").split("\n")):
+            raise Conflict(
+                f"cannot update {name}: it was read as {earlier} before, and now looks like {codec}",
+                f"pass --encoding {earlier} to keep its facts, or --encoding {codec} to replace them",
+            )
+
+
+def _collect_non_ascii_lines(entries: Iterable[NewEntry | OldEntry]) -> set[str]:
+    # The content begins with a label, which comes either from the file's headings or from its name.
+    texts = (text for entry in entries for text in (entry.part.content, entry.body))
+    return {line for text in texts for line in text.split("\n") if not line.isascii()}
 
 
 def count_unrelated(pairs: Pairs, unchanged: int) -> int:
