@@ -3,14 +3,13 @@
 
 programs: oidc-provider
 
-# Version 9 does not support Node.js 20.
-OIDC_PROVIDER := oidc-provider@8.8.1
+OIDC_PROVIDER := oidc-provider@9.17.0
 
 oidc-provider: environment
 	@$(MAKE) --silent .venv/oidc/ready || \
-		echo "warning: oidc-provider is missing: install Node.js 20 and npm to test sign-in" >&2
+		echo "warning: oidc-provider is missing: install Node.js 26 and npm to test sign-in" >&2
 
 .venv/oidc/ready: make/oidc.mk
 	echo "Installing $(OIDC_PROVIDER) into $(@D) with npm"
-	npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error --before $(CLIENTS_DATE) $(OIDC_PROVIDER)
+	npm install --prefix $(@D) --no-audit --no-fund --ignore-scripts --loglevel=error $(OIDC_PROVIDER)
 	touch $@

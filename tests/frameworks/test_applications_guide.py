@@ -32,6 +32,7 @@ FIRST_EXAMPLE, SERVICE, LEARNING, SHARING, MEM0_EXPORT = re.findall(
 [COMMAND] = re.findall(r"^gunicorn .*", GUIDE, re.MULTILINE)
 [TYPESCRIPT_SERVICE] = re.findall(r"^```ts\n(.*?)^```", GUIDE, re.DOTALL | re.MULTILINE)
 NODE_MODULES = Path(sys.prefix) / "typescript" / "node_modules"
+NPX_VARIABLES = {"npm_config_offline": "true", "npm_config_prefix": str(NODE_MODULES.with_name("global"))}
 # This compiles only if the generated types are as strict, and as open, as the server.
 TYPE_CHECKS = """
 interface SdkMessage { id: string; role: "user"; parts: { type: "text"; text: string }[]; metadata?: unknown }
@@ -257,10 +258,11 @@ def compiled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def service(compiled: Path, shared_node: Node) -> Iterator[TypeScriptService]:
     *builds, start = re.findall(r"^(?:npx|node) .*", GUIDE.replace("$CORTEX_URL", shared_node.url), re.MULTILINE)
-    environment = build_environment(compiled) | {"npm_config_offline": "true"}
-    if not (compiled / "chat.mjs").exists():
+    environment = build_environment(compiled) | NPX_VARIABLES
+    if not (compiled / "checked").exists():
         for command in builds:
             subprocess.run(command.split(), cwd=compiled, env=environment, check=True)
+        (compiled / "checked").touch()
     with ExitStack() as stack:
         admin = stack.enter_context(cortex.open(shared_node.url, key=shared_node.key))
         key = admin.create_key(name=uuid.uuid4().hex, scopes=["write"], projects=["users/*"])

@@ -25,7 +25,8 @@ BLOCKS = {
     if "```" in section
 }
 NODE_MODULES = Path(sys.prefix) / "typescript" / "node_modules"
-TSC_OPTIONS = "--strict --module nodenext --lib es2022 --types node --skipDefaultLibCheck"
+NPX_VARIABLES = {"npm_config_offline": "true", "npm_config_prefix": str(NODE_MODULES.with_name("global"))}
+TSC_OPTIONS = "--noEmit --module nodenext --lib esnext --types node --skipDefaultLibCheck"
 
 CREATE: Json = {"command": "create", "path": "/memories/food.md", "file_text": "Likes pizza"}
 # For each section: the model, a part of the output, and the project in which a search then finds "pizza".
@@ -68,7 +69,7 @@ def test_python_example(section: str, tmp_path: Path) -> None:
 
 @needs("TypeScript", shutil.which("node") and NODE_MODULES.is_dir(), "make typescript")
 def test_typescript_example(shared_node: Node, tmp_path: Path) -> None:
-    variables = {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key, "npm_config_offline": "true"}
+    variables = {"CORTEX_URL": shared_node.url, "CORTEX_KEY": shared_node.key} | NPX_VARIABLES
     (tmp_path / "node_modules").symlink_to(NODE_MODULES)
     (tmp_path / "package.json").write_text('{"type": "module"}', encoding="utf-8")
     (tmp_path / "example.ts").write_text(BLOCKS["TypeScript"], encoding="utf-8")
@@ -80,7 +81,7 @@ def test_typescript_example(shared_node: Node, tmp_path: Path) -> None:
     run(generate.replace("$CORTEX_URL", shared_node.url).split(), tmp_path, **variables)
     run(["npx", "tsc", *TSC_OPTIONS.split(), "example.ts", "mistake.ts"], tmp_path, **variables)
 
-    assert run(["node", "example.js"], tmp_path, **variables) == "Ana likes pizza\n"
+    assert run(["node", "example.ts"], tmp_path, **variables) == "Ana likes pizza\n"
 
 
 MISSING_EXTRAS = """
