@@ -80,6 +80,20 @@ def test_a_long_fact_is_cut_to_the_width_and_its_snippet_follows() -> None:
     assert lines[1].strip() == "…漢字 found  (claude-code, 2d)"
 
 
+@pytest.mark.parametrize(("text", "cells"), [("a… ↵", 4), ("漢字", 4), ("cafe\u0301", 4), ("ที่นี่", 2), ("👍🏽", 2)])
+def test_width_counts_terminal_cells(text: str, cells: int) -> None:
+    assert terminal.count_cells(text) == cells
+
+
+def test_cut_keeps_a_letter_with_its_marks() -> None:
+    assert terminal.cut([("ที่นี่" * 3, False)], 4) == [("ที่นี่ที่", False), ("…", False)]
+
+
+@pytest.mark.parametrize("word", ["see", "sée"])
+def test_wrap_keeps_a_path_on_one_line(word: str) -> None:
+    assert terminal.wrap(f"{word} also src/pay-run/a.py", 20, "  ") == [f"{word} also", "  src/pay-run/a.py"]
+
+
 def test_snippet_from_the_start_of_a_fact_is_not_repeated() -> None:
     content = "Invoices are sent " + "every month " * 50
 

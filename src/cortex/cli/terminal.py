@@ -3,9 +3,7 @@
 import contextlib
 import errno
 import os
-import re
 import sys
-import unicodedata
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
@@ -136,29 +134,39 @@ def _escape_character(character: str) -> str:
     return f"\\u{point:04x}" if point < 0x10000 else f"\\U{point:08x}"
 
 
+def _is_plain(text: str) -> bool:
+    """Check for ASCII and our own marks, which take one cell each. Only other text needs the slow import of wcwidth."""
+    return text.replace("…", "").replace("↵", "").isascii()
+
+
 def count_cells(text: str) -> int:
-    return len(text) if text.isascii() else sum(map(_measure_character, text))
+    if _is_plain(text):
+        return len(text)
+    import wcwidth
 
-
-def _measure_character(character: str) -> int:
-    if unicodedata.combining(character):
-        return 0
-    return 2 if unicodedata.east_asian_width(character) in "WF" else 1
+    return wcwidth.width(text)
 
 
 def cut(spans: Spans, width: int) -> Spans:
     """Truncate the spans to `width` columns, ending with an ellipsis if text was removed."""
-    if sum(count_cells(text) for text, _ in spans) <= width:
+    line = "".join(text for text, _ in spans)
+    if count_cells(line) <= width:
         return spans
-    remaining = width - 1
+    rest = _take_prefix(line, max(0, width - 1))
     truncated: Spans = []
     for text, bold in spans:
-        prefix = _take_prefix(text, remaining)
-        truncated.append((prefix, bold))
-        remaining -= count_cells(prefix)
-        if len(prefix) < len(text):
-            break
+        if rest:
+            truncated.append((rest[: len(text)], bold))
+        rest = rest[len(text) :]
     return [*truncated, ("…", False)]
+
+
+def _take_prefix(text: str, width: int) -> str:
+    if _is_plain(text):
+        return text[:width]
+    import wcwidth
+
+    return wcwidth.clip(text, 0, width)
 
 
 def wrap(text: str, width: int, indent: str = "") -> list[str]:
@@ -166,34 +174,14 @@ def wrap(text: str, width: int, indent: str = "") -> list[str]:
 
     Lines break at spaces. A word that is longer than a whole line is split.
     """
-    room = max(1, width - count_cells(indent))
-    lines = []
-    current = ""
-    left = width
-    for gap, word in re.findall(r"( *)([^ ]+)", text):
-        rest = gap + word
-        if current and count_cells(rest) > left and (count_cells(word) <= room or left <= len(gap) + 1):
-            lines.append(current)
-            current = indent
-            left = room
-            rest = word
-        while count_cells(rest) > left and len(taken := _take_prefix(rest, left) or rest[0]) < len(rest):
-            lines.append(current + taken)
-            current = indent
-            left = room
-            rest = rest[len(taken) :]
-        current = current + rest
-        left = left - count_cells(rest)
-    return [*lines, current]
+    if _is_plain(text):
+        import textwrap  # a pipe does not need it
 
+        return textwrap.wrap(text, max(1, width), subsequent_indent=indent, break_on_hyphens=False) or [""]
+    import wcwidth
 
-def _take_prefix(text: str, width: int) -> str:
-    used = 0
-    for number, character in enumerate(text):
-        used += _measure_character(character)
-        if used > width:
-            return text[:number]
-    return text
+    # Unicode's rules would also break paths and URLs at their slashes.
+    return wcwidth.wrap(text, max(1, width), subsequent_indent=indent, break_on_hyphens=False, line_break="ascii")
 
 
 def say(lines: Iterable[str], *, paged: bool = False) -> None:
