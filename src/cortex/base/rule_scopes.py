@@ -161,18 +161,17 @@ def _list_bases(scope: RuleScope) -> list[list[str]]:
 
 def _expand_braces(glob: str) -> list[str]:
     """Expand `{a,b}`. A glob with too many variants counts as matching everywhere."""
-    variants = [glob]
-    expanded = []
-    for variant in variants:  # the list grows with each expansion
-        if len(variants) > _GLOB_VARIANTS_MAX:
-            return ["**"]
-        head, closing, tail = variant.partition("}")
-        head, opening, choices = head.rpartition("{")
-        if opening and closing:
-            variants.extend(head + choice.strip() + tail for choice in choices.split(","))
-        else:
-            expanded.append(variant)
-    return expanded
+    if "{" not in glob:
+        return [glob]
+    import bracex  # imported late: hooks use this module, and few globs have braces
+
+    # Unlike a shell, clients also expand `{a}` and `{a, b}`.
+    glob = re.sub(r"(?<=[{,]) +| (?=[,}])", "", glob)
+    glob = re.sub(r"\{([^{},]*)\}", r"\1", glob)
+    try:
+        return bracex.expand(glob, keep_escapes=True, limit=_GLOB_VARIANTS_MAX)
+    except bracex.ExpansionLimitException, RecursionError:
+        return ["**"]
 
 
 def read_scopes(project: str, key: str | None, source: str | None, meta: Mapping[str, Any] | None) -> Scopes:
