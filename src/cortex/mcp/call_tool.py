@@ -1,5 +1,6 @@
 """Execution of one tool call. It returns text, plus structured content for programs, each within the token budget."""
 
+import asyncio
 import logging
 from collections.abc import Mapping, Sequence
 from datetime import datetime
@@ -7,6 +8,7 @@ from functools import partial
 from typing import Any
 
 import msgspec
+from cachetools import TTLCache
 from msgspec import Struct, structs
 
 from cortex.base import limits, times, token_count
@@ -18,18 +20,18 @@ from cortex.mcp import arguments, lists, roots, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.calling import Calling, ProtocolError, format_error
 from cortex.mcp.output import json_schema, redact, text, token_budget
-from cortex.mcp.output.result_cache import ResultCache
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.recall.briefings import Briefing, limit_briefing
 from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
-from cortex.ops.operation import Operation, Request
+from cortex.ops.operation import Operation, Request, encode_custom
 from cortex.ops.search.search import SearchResult
 from cortex.settings.project_detection import USER
 
 MCP_NOTE_TOKENS = 80
 # Reserved for a client's additions to a result: Gemini CLI adds two tags, and Codex adds the call's duration.
 MCP_HOST_TOKENS = 24
+MCP_RECENT_MAX = 256
 
 # Structured content holds both a briefing's escaped text and its facts, so the text gets only this share of the budget.
 _BRIEFING_SHARE = (3, 4)
@@ -37,7 +39,8 @@ _PAGE_ATTEMPTS_MAX = 4
 
 logger = logging.getLogger("cortex.mcp.calls")
 
-_recent = ResultCache()
+# Rendered results, since a busy server sends the same ones many times. Use it on one event loop at a time.
+_recent: TTLCache[bytes, dict[str, Any]] = TTLCache(MCP_RECENT_MAX, ttl=1)
 
 _PROJECT_ADVICE = "If its name was a guess, leave `project` out to use the current one."
 
@@ -189,21 +192,31 @@ def _cap_briefing_budget(request: Request[Any], session: ClientSession, form: _R
     return structs.replace(request, max_tokens=tokens_max) if requested > tokens_max else request
 
 
+def _cache_result(key: bytes, result: dict[str, Any]) -> None:
+    """Cache a result. Callers must not modify it."""
+    if len(key) <= limits.ANSWER_BYTES_MAX:
+        _recent[key] = result
+        # An idle cache would keep expired results in memory, although their facts may be forgotten meanwhile.
+        asyncio.get_running_loop().call_later(2 * _recent.ttl, _recent.expire)
+
+
 async def _build_result(
     session: ClientSession, calling: Calling, request: Request[Any], response: Struct, form: _ResultFormat
 ) -> dict[str, Any]:
     at = times.now()
     tokens_max = form.tokens - form.reserved
     now = times.parse(at)
-    second = at[: len("2026-03-01T09:00:00")]
-    key = _recent.make_key(response, tokens_max, structured=form.structured)
-    if (cached := _recent.get(key, second)) is not None:
+    second = at[: len("2026-03-01T09:00:00")]  # results show ages in seconds
+    key = msgspec.json.encode(
+        (second, type(response).__name__, tokens_max, form.structured, response), enc_hook=encode_custom
+    )
+    if (cached := _recent.get(key)) is not None:
         return cached
     rendered = text.render(response, now)
     does_text_fit = token_budget.is_within_budget(rendered, tokens_max)
     if does_text_fit and _fits_as_json(response, form):
         result = _pack_result(response, rendered, form)
-        _recent.put(key, second, result)
+        _cache_result(key, result)
         return result
     output = BY_REQUEST[type(request)].output
     if output and output.shortens_text_separately and form.structured:
@@ -214,14 +227,14 @@ async def _build_result(
         fits = partial(_fits_as_json, form=form)
         data = token_budget.fit(output.shorten(response, fits), fits, tokens_max).response
         result = _pack_result(data, rendered, form)
-        _recent.put(key, second, result)
+        _cache_result(key, result)
         return result
     if output:
         response = output.shorten(response, lambda part: _fits(part, now, form))
     fitted = _fit(response, now, form)
     if fitted.is_complete:
         result = _pack_result(fitted.response, text.render(fitted.response, now), form)
-        _recent.put(key, second, result)
+        _cache_result(key, result)
         return result
     for _ in range(_PAGE_ATTEMPTS_MAX):
         page_size = _choose_page_size(BY_REQUEST[type(request)], request, fitted)

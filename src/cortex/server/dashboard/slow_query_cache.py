@@ -1,11 +1,11 @@
 """A short-lived cache for statistics that are too slow to compute on every page view."""
 
 import time
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from typing import Any
 
 import msgspec
+from cachetools import LRUCache
 from msgspec import Struct
 
 from cortex.ops.context import Caller
@@ -22,7 +22,7 @@ class SlowQueryCache:
 
     def __init__(self) -> None:
         # Maps a request and the caller's access to the expiry, result, creation time and data version.
-        self._entries: OrderedDict[tuple[Any, ...], tuple[float, Any, float, object]] = OrderedDict()
+        self._entries: LRUCache[tuple[Any, ...], tuple[float, Any, float, object]] = LRUCache(ENTRIES_MAX)
 
     async def answer[R: Struct](
         self, caller: Caller, request: Request[R], ask: Callable[[Request[R]], Awaitable[R]], version: object = None
@@ -41,8 +41,5 @@ class SlowQueryCache:
             result = await ask(request)
             now = time.monotonic()
             self._entries[key] = now + REUSE_FACTOR * (now - started), result, now, version
-            self._entries.move_to_end(key)
-            while len(self._entries) > ENTRIES_MAX:
-                self._entries.popitem(last=False)
         answer: R = result
         return answer
