@@ -7,7 +7,7 @@ import sys
 
 from cortex.base import module_path
 
-TYPE_CHECKING = False  # until the command is known, import only modules that Python has already loaded
+TYPE_CHECKING = False  # until the command is known, import only modules that are built into Python
 if TYPE_CHECKING:
     from typing import NoReturn
 
@@ -21,8 +21,6 @@ LONG_RUNNING = ("benchmark", "mcp start", "mirror follow", "review", "serve", "u
 SINGLE_THREADED = ("hook-facts", "list", "recall", "revise", "search", "show", "status", "store")
 # The pregenerated help matches click's output for a terminal of at least this width.
 HELP_COLUMNS = 80
-# msgspec and pathlib import these for schemas and URLs. They would take about 3% of a hook's time.
-UNUSED_BY_HOOKS = ("ipaddress", "msgspec.inspect", "textwrap")
 
 
 def main() -> int:
@@ -152,43 +150,15 @@ def _require_memory() -> None:
 
 def _run_hook(words: list[str]) -> NoReturn:
     """Run a hook with minimal start-up work, because the client is waiting for it."""
-    from types import SimpleNamespace
-
     gc.disable()
-    # Block this optional msgspec import. It loads `inspect`, which takes a tenth of a hook's time.
+    # Block this optional msgspec import. It loads `inspect`, which takes several milliseconds and 1 MB.
     sys.modules["typing_extensions"] = None  # type: ignore[assignment]
-    if sys.platform == "linux":
-        # msgspec imports `uuid`, which imports the slow `platform` module only to call `system()`.
-        sys.modules["platform"] = SimpleNamespace(system=lambda: "Linux")  # type: ignore[assignment]
-    _import_without(("msgspec", "pathlib"), UNUSED_BY_HOOKS)
+    import msgspec  # noqa: F401
+
     del sys.modules["typing_extensions"]
-    sys.modules.pop("platform", None)
     from cortex.integrations.hooks.command import run
 
     run(words)
-
-
-def _import_without(modules: tuple[str, ...], deferred: tuple[str, ...]) -> None:
-    """Import `modules`. For each of the `deferred` ones they get a proxy, which imports it on first use."""
-    from importlib import import_module
-    from types import ModuleType
-
-    class Proxy(ModuleType):
-        def __getattr__(self, name: str) -> object:
-            self.unregister()
-            return getattr(import_module(self.__name__), name)
-
-        def unregister(self) -> None:
-            if sys.modules.get(self.__name__) is self:
-                del sys.modules[self.__name__]
-
-    proxies = [Proxy(name) for name in deferred]
-    for proxy in proxies:
-        sys.modules.setdefault(proxy.__name__, proxy)
-    for name in modules:
-        import_module(name)
-    for proxy in proxies:
-        proxy.unregister()
 
 
 if __name__ == "__main__":

@@ -36,6 +36,8 @@ SLOW_MODULES = {
     "cortex.ops.votes.ballots",
     "http.client",
     "numpy",
+    "tomlrt",
+    "wcwidth",
 }
 
 RUN_AND_LIST_MODULES = """
@@ -64,6 +66,16 @@ def test_an_everyday_command_imports_only_its_part(line: str, has_private_file: 
     _, imported = run_command(*line.split())
 
     assert set() == imported & SLOW_MODULES
+
+
+def test_cutting_and_wrapping_ascii_does_not_import_wcwidth() -> None:
+    program = (
+        "import sys; from cortex.cli import terminal\n"
+        "terminal.cut([('one ↵ two…', False)], 5); terminal.wrap('one ↵ two…', 5)\n"
+        "assert 'wcwidth' not in sys.modules"
+    )
+
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
@@ -143,7 +155,8 @@ def test_precomputed_help_matches_click(
 
     assert main(arguments) == 0
     assert capsys.readouterr().out == printed
-    assert columns in {"60", "79"} or imported <= {*PACKAGE_MODULES, "cortex.__main__", "cortex.base.module_path", "gc"}
+    expected = {*PACKAGE_MODULES, "cortex.__main__", "cortex.base.module_path", "gc", "io"}
+    assert columns in {"60", "79"} or imported <= expected
 
 
 @pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")

@@ -53,6 +53,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
     assert "cortex.memory.recall.briefings" in imported
     slow = {
         "asyncio",
+        "bracex",
         "click",
         "cortex.importers.items",
         "cortex.memory.admission",
@@ -60,7 +61,6 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
         "dataclasses",
         "hashlib",
         "inspect",
-        "ipaddress",
         "json",
         "shlex",
         "socket",

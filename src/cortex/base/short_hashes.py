@@ -1,4 +1,4 @@
-"""SHA-256 for short values. Importing `hashlib` loads OpenSSL, which takes a noticeable part of a hook's time."""
+"""SHA-256 for short values. Importing `hashlib` loads OpenSSL, which adds a sixth to a hook's memory."""
 
 from importlib import import_module
 

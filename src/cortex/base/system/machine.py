@@ -40,10 +40,8 @@ def get_user_name() -> str:
 
 
 def count_cores() -> int:
-    """Return the number of cores that this process may use, or of all cores if the system does not report that."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    """Return the number of cores that this process may use. A container's CPU quota does not lower it."""
+    return os.process_cpu_count() or 1
 
 
 def save_memory(*, small: bool = False) -> None:
