@@ -1,6 +1,5 @@
 """Measurement of the wall time, CPU time and memory of processes."""
 
-import os
 import sys
 import time
 from pathlib import Path
@@ -31,16 +30,13 @@ def read_resident_mib(pid: int | None = None) -> float | None:
 
 def read_cpu_ms(pid: int) -> float | None:
     """Return a process's CPU time so far across all threads, or None if the system does not report it."""
-    if sys.platform != "linux":
-        return None
+    import psutil  # most probes do not need it, and it would count as their memory
+
     try:
-        stat = Path(f"/proc/{pid}/stat").read_text(encoding="ascii", errors="replace")
-    except OSError:
+        used = psutil.Process(pid).cpu_times()
+    except psutil.Error:
         return None
-    # The program name is in parentheses and may contain any character. The 12th and 13th fields after it are the user
-    # and system time.
-    used = stat.rpartition(")")[2].split()[11:13]
-    return sum(map(int, used)) * 1e3 / os.sysconf("SC_CLK_TCK")
+    return (used.user + used.system) * 1e3
 
 
 def read_children_cpu_ms() -> float | None:

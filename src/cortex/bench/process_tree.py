@@ -1,13 +1,12 @@
 """The CPU time of every process that a probe has started, including detached ones, and of a server (Linux only)."""
 
 import ctypes
-import os
 import sys
 import time
-from collections import defaultdict
 from contextlib import suppress
-from pathlib import Path
 from typing import Self
+
+import psutil
 
 from cortex.bench.clock import Lap
 from cortex.errors import Unavailable
@@ -42,10 +41,9 @@ class ServerLap(Lap):
 
 def find_parent_by_title(text: str) -> int | None:
     """Return the parent of a process that has this text in its command line."""
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # The process has just exited.
-            if text.encode() in (folder / "cmdline").read_bytes():
-                return int((folder / "stat").read_bytes().rpartition(b")")[2].split()[1])
+    for process in psutil.process_iter(["cmdline", "ppid"]):
+        if text in " ".join(process.info["cmdline"] or ()):
+            return int(process.info["ppid"])
     return None
 
 
@@ -60,20 +58,15 @@ def read_background_cpu_ms(ancestor: int | None = None, *, includes_ancestor: bo
     """Return the CPU time of the unreaped descendants of a process (by default this one), and their children."""
     if sys.platform != "linux":
         return 0.0
-    children: defaultdict[int, list[int]] = defaultdict(list)
-    waited_ticks = {}
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError, IndexError):  # The process has just exited.
-            fields = (folder / "stat").read_bytes().rpartition(b")")[2].split()  # Starts at field 3 of proc(5).
-            waited_ticks[int(folder.name)] = int(fields[13]) + int(fields[14])
-            children[int(fields[1])].append(int(folder.name))
+    root = psutil.Process(ancestor)
+    processes = root.children(recursive=True)
+    if includes_ancestor:
+        processes.append(root)
     total_ms = 0.0
-    ancestor = ancestor or os.getpid()
-    pending = [ancestor] if includes_ancestor else children[ancestor]
-    while pending:
-        pid = pending.pop()
-        total_ms += _read_cpu_ms(pid) + waited_ticks[pid] * 1e3 / os.sysconf("SC_CLK_TCK")
-        pending += children[pid]
+    for process in processes:
+        with suppress(psutil.NoSuchProcess):  # The process has just exited.
+            used = process.cpu_times()
+            total_ms += _read_cpu_ms(process.pid) + (used.children_user + used.children_system) * 1e3
     return total_ms
 
 

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import psutil
+
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.probe_process import NO_RESIDENT
 from cortex.errors import BY_KIND, CortexError, Unavailable
@@ -158,23 +160,14 @@ class LocalNode:
                 os.kill(pid, number)
 
     def find_etcd_pids(self) -> list[int]:
-        """Return the etcd processes among the node's descendants. Linux only, because it reads /proc."""
+        """Return the etcd processes among the node's descendants."""
         if self.process is None or self.process.poll() is not None:
             return []
-        children: dict[int, list[tuple[int, str]]] = {}
-        for folder in Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError, IndexError):  # The process has just exited.
-                name, _, rest = (
-                    (folder / "stat").read_text(errors="replace", encoding="utf-8").partition("(")[2].rpartition(")")
-                )
-                children.setdefault(int(rest.split()[1]), []).append((int(folder.name), name))
         pids = []
-        waiting = [self.process.pid]
-        while waiting:
-            for pid, name in children.pop(waiting.pop(), []):
-                waiting.append(pid)
-                if name.startswith("etcd"):
-                    pids.append(pid)
+        for child in psutil.Process(self.process.pid).children(recursive=True):
+            with contextlib.suppress(psutil.NoSuchProcess):  # The process has just exited.
+                if child.name().startswith("etcd"):
+                    pids.append(child.pid)
         return pids
 
     def read_log_tail(self) -> str:

@@ -1,14 +1,16 @@
 """The peak memory of all Cortex processes while agents use MCP, with code memory on and off."""
 
 import asyncio
-import os
+import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from cortex.bench import clock
+import psutil
+
+from cortex.base.system.process_memory import measure_resident_mb
 from cortex.bench.code.fixture import CORTEX, ScratchClone, open_clone
 from cortex.bench.figures import Figure, at_most, make_figure
 from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
@@ -25,8 +27,8 @@ _MB_PER_MIB = 2**20 / 1e6
 
 def probe(task: Task) -> list[Figure]:
     """Measure with one MCP server and one worktree per agent. A quick run has one agent and no embedder."""
-    if not Path(f"/proc/self/task/{os.getpid()}/children").exists():
-        raise Unavailable("this system does not list the children of a process")
+    if sys.platform != "linux":
+        raise Unavailable("the memory of background processes is measured only on Linux")
     with open_clone(task) as clone:
         return asyncio.run(_compare_footprints(clone, quick=task.quick))
 
@@ -78,25 +80,17 @@ async def _measure_peak_mb(work: Coroutine[Any, Any, None]) -> float:
     peak_mib = 0.0
     while not running.done():
         await asyncio.wait([running], timeout=_SAMPLE_SECONDS)
-        peak_mib = max(peak_mib, sum(clock.read_resident_mib(pid) or 0 for pid in _list_descendants(os.getpid())))
+        peak_mib = max(peak_mib, sum(measure_resident_mb(pid) or 0 for pid in _list_descendants()))
     running.result()
     return peak_mib * _MB_PER_MIB
 
 
-def _list_descendants(pid: int) -> Iterator[int]:
-    for child in _list_children(pid):
-        yield child
-        yield from _list_descendants(child)
-
-
-def _list_children(pid: int) -> Iterator[int]:
-    with suppress(OSError):  # The process has just exited.
-        command = Path(f"/proc/{pid}/cmdline").read_bytes()
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            with suppress(OSError):  # The thread or its child has just exited.
-                children = map(int, (thread / "children").read_text(encoding="utf-8").split())
-                # Between vfork and exec, a child reports the memory of its parent.
-                yield from (child for child in children if Path(f"/proc/{child}/cmdline").read_bytes() != command)
+def _list_descendants() -> Iterator[int]:
+    for child in psutil.Process().children(recursive=True):
+        with suppress(psutil.Error):  # The process has just exited.
+            # Between vfork and exec, a child reports the memory of its parent.
+            if child.cmdline() != psutil.Process(child.ppid()).cmdline():
+                yield child.pid
 
 
 @asynccontextmanager

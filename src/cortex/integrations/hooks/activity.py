@@ -95,7 +95,7 @@ def _name_agent(config: Settings, host: str) -> str:
 def list_ancestors() -> tuple[int, ...]:
     """Return the process id of the command's parent and, on Linux, those of a few more ancestors.
 
-    Every prompt's hook needs them, and importing psutil would make it more than a tenth slower.
+    Every prompt's hook needs them, and importing psutil would make it about a tenth slower.
     """
     ancestors = [invocation.CURRENT.get().parent_pid]
     while len(ancestors) < _ANCESTORS_MAX and ancestors[-1] > 1:
