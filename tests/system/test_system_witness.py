@@ -219,20 +219,21 @@ def test_a_junk_request_is_a_bad_request(junk_witness: WitnessTarget, body: byte
     ("sent", "status"),
     [
         (b"junk\r\n\r\n", b"400"),
-        (b"POST /add-checkpoint HTTP/1.1\r\n\r\n", b"411"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n", b"400"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n", b"411"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: " + b"0" * 5_000 + b"163841\r\n\r\n", b"413"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxy", b"400"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: -1\r\n\r\n", b"400"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: \xd9\xa1\r\n\r\n", b"400"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 163841\r\n\r\n", b"413"),
-        (b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 99999999999999999999\r\n\r\n", b"400"),
-        (b"GET / HTTP/1.1\r\nContent-Length: 3\r\n\r\nabc", b"400"),
-        (b"PUT / HTTP/1.1\r\n\r\n", b"501"),
-        (b"GET / HTTP/1.1\r\n" + b"X: y\r\n" * 90 + b"Z: " + b"z" * 17_000 + b"\r\n\r\n", b"431"),
-        (b"GET /" + b"x" * 17_000 + b" HTTP/1.1\r\n\r\n", b"431"),
-        (b"GET / HTTP/1.1\r\n" + b"X: y\r\n" * 200 + b"\r\n", b"431"),
+        (b"GET / HTTP/1.1\r\n\r\n", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\n\r\n", b"411"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nTransfer-Encoding: chunked\r\nContent-Length: 3\r\n\r\n", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nTransfer-Encoding: chunked\r\n\r\n", b"411"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: " + b"0" * 5_000 + b"163841\r\n\r\n", b"413"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\nxy", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: -1\r\n\r\n", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: \xd9\xa1\r\n\r\n", b"400"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 163841\r\n\r\n", b"413"),
+        (b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 99999999999999999999\r\n\r\n", b"400"),
+        (b"GET / HTTP/1.1\r\nHost: w\r\nContent-Length: 3\r\n\r\nabc", b"400"),
+        (b"PUT / HTTP/1.1\r\nHost: w\r\n\r\n", b"501"),
+        (b"GET / HTTP/1.1\r\nHost: w\r\n" + b"X: y\r\n" * 90 + b"Z: " + b"z" * 17_000 + b"\r\n\r\n", b"431"),
+        (b"GET /" + b"x" * 17_000 + b" HTTP/1.1\r\nHost: w\r\n\r\n", b"431"),
+        (b"GET / HTTP/1.1\r\nHost: w\r\n" + b"X: y\r\n" * 200 + b"\r\n", b"431"),
     ],
 )  # fmt: skip
 def test_malformed_http_is_refused_and_disconnected(junk_witness: WitnessTarget, sent: bytes, status: bytes) -> None:
@@ -258,7 +259,7 @@ def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place)
     host, port = target.place.removeprefix("http://").split(":")
     slow = [socket.create_connection((host, int(port)), timeout=60) for _ in range(3)]
     for connection in slow:
-        connection.sendall(b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 1000\r\n\r\nold")
+        connection.sendall(b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 1000\r\n\r\nold")
 
     submit_checkpoint(target, 5)
 
@@ -271,8 +272,8 @@ def test_slow_and_idle_clients_are_dropped_while_others_are_served(place: Place)
     "begun",
     [
         b"GET /",
-        b"POST /add-checkpoint HTTP/1.1\r\nX",
-        b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 60000\r\n\r\n",
+        b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nX",
+        b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 60000\r\n\r\n",
     ],
 )
 def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes) -> None:
@@ -280,7 +281,7 @@ def test_slow_request_times_out_before_its_connection(place: Place, begun: bytes
     host, port = target.place.removeprefix("http://").split(":")
 
     with socket.create_connection((host, int(port)), timeout=0.05) as slow:
-        slow.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        slow.sendall(b"GET / HTTP/1.1\r\nHost: w\r\n\r\n")
         answered = False
         try:
             slow.sendall(begun)
@@ -322,7 +323,7 @@ def test_an_incomplete_request_does_not_delay_the_stop(place: Place) -> None:
     host, port = target.place.removeprefix("http://").split(":")
 
     with socket.create_connection((host, int(port)), timeout=60) as slow:
-        slow.sendall(b"POST /add-checkpoint HTTP/1.1\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
+        slow.sendall(b"POST /add-checkpoint HTTP/1.1\r\nHost: w\r\nContent-Length: 9\r\nExpect: 100-continue\r\n\r\n")
         assert b"100 Continue" in slow.recv(100)
 
         # uvicorn would log an error if it had to cancel the request.
