@@ -1,16 +1,18 @@
 # A Cortex node: `docker build -t cortex .` See docs/guides/deploy.md.
 # The stages system, libraries and package are the same in both Dockerfiles, so that the images share their layers.
 
-# Any Debian 12 or later, with or without Python.
-ARG BASE=debian:trixie-slim
+# Any Debian 12 or later whose python3 is Python 3.14, with pip.
+ARG BASE=python:3.14-slim-trixie
 
 FROM $BASE AS system
+# The local model needs onnxruntime, which has no build for Python 3.15.
+RUN python3 -m pip --version | grep -qF '(python 3.14)' \
+    || { echo "unsuitable BASE: its python3 must be Python 3.14 with pip, as in python:3.14-slim-trixie" >&2; exit 1; }
 # Additional Debian packages, such as git for code memory.
 ARG PACKAGES=""
 # Python cannot cache bytecode on a read-only root, so every stage compiles what it adds.
 RUN apt-get update \
-    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
-        ca-certificates tini tzdata $(command -v python3 >/dev/null || echo python3) $PACKAGES \
+    && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends ca-certificates tini tzdata $PACKAGES \
     && apt-get clean && rm -rf /var/lib/apt/lists/* \
     && python3 -m compileall -q -x '/tests?/|-packages/' "$(python3 -c 'import os; print(os.path.dirname(os.__file__))')" \
     && echo 'cortex:x:10001:10001::/data:/usr/sbin/nologin' >> /etc/passwd \
@@ -19,13 +21,12 @@ RUN apt-get update \
 
 FROM system AS libraries
 ENV PIP_NO_CACHE_DIR=1 PIP_DISABLE_PIP_VERSION_CHECK=1 PIP_ROOT_USER_ACTION=ignore PIP_PYTHON=/opt/cortex/bin/python
-RUN python3 -m venv --without-pip /opt/cortex && apt-get update \
-    && { python3 -m pip --version 2>/dev/null || apt-get install --yes --no-install-recommends python3-pip; }
+RUN python3 -m venv --without-pip /opt/cortex
 WORKDIR /source
 COPY pyproject.toml constraints.txt ./
 # The base install and the `edge` extra, without the grammars and the large parts that Cortex never loads.
 RUN python3 -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
-        print(*project["dependencies"], *project["optional-dependencies"].get("edge", []), sep="\n")' > requirements.txt \
+        print(*project["dependencies"], *project["optional-dependencies"]["edge"], sep="\n")' > requirements.txt \
     && grep -v '^tree-sitter-' requirements.txt > libraries.txt \
     && python3 -m pip install --no-compile --constraint constraints.txt --requirement libraries.txt \
     && cd /opt/cortex/lib/python3*/site-packages \
@@ -38,14 +39,14 @@ COPY pyproject.toml setup.py README.md LICENSE ./
 COPY src src
 RUN python3 -m pip install --no-compile --no-deps --no-warn-script-location --root /package . \
     && python3 -m compileall -q --invalidation-mode unchecked-hash -s /package -p / /package
-# Any of english, multilingual and reranker, or none. The default model is pulled without a name, for older versions.
+# Any of english, multilingual and reranker, or none.
 ARG MODELS=english
 ARG HF_ENDPOINT
 # Builds share this cache. `*` skips the hidden folders that hold unfinished downloads.
 RUN --mount=type=cache,target=/models \
     export PYTHONPATH="$(echo /package/opt/cortex/lib/python3*/site-packages)" HF_HUB_DISABLE_XET=1 \
     && for model in $MODELS; do \
-        CORTEX_EMBEDDER_FOLDER=/models/$model /package/opt/cortex/bin/cortex model pull ${model#english} \
+        CORTEX_EMBEDDER_FOLDER=/models/$model /package/opt/cortex/bin/cortex model pull $model \
         && mkdir -p /package/opt/cortex/models && cp -r /models/$model/* /package/opt/cortex/models || exit 1; \
     done \
     && chmod -R a+rX /package
@@ -54,8 +55,8 @@ FROM libraries AS extras
 ARG EXTRAS="cluster otel postgres redis s3 timestamps"
 COPY pyproject.toml ./
 RUN python3 -c 'import sys, tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
-        sys.stderr.writelines(f"WARNING: this version has no extra {name}\n" for name in sys.argv[1:] if name not in extras); \
-        print(*(line for name in sys.argv[1:] for line in extras.get(name, [])), sep="\n")' $EXTRAS >> requirements.txt \
+        unknown = sorted(set(sys.argv[1:]) - set(extras)); unknown and sys.exit(f"unknown EXTRAS: {unknown}"); \
+        print(*(line for name in sys.argv[1:] for line in extras[name]), sep="\n")' $EXTRAS >> requirements.txt \
     && python3 -m pip install --constraint constraints.txt --requirement requirements.txt
 # A member of a cluster starts its own etcd, and etcdctl clears its alarms. They come from Debian 14, because the etcd of
 # Debian 13 is out of date. Existing members must run 3.5.26 or a later 3.5 before they can move to 3.6.

@@ -8,7 +8,7 @@ CONTAINER_PACKAGES += $(shell grep -qs '^12\.' /etc/debian_version || echo netav
 
 programs: containers
 
-containers: environment
+containers: environment pythons
 	@$(MAKE) --silent .venv/containers/ready >/dev/null || \
 		{ apt-get -qq update && $(MAKE) --silent .venv/containers/ready >/dev/null; } || \
 		echo "warning: continuing without podman and buildah: the images are tested as root on Debian" >&2

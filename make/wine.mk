@@ -7,7 +7,7 @@ wine: environment
 	@$(MAKE) --silent .venv/wine/ready || \
 		echo "warning: continuing without Wine: testing Windows needs x86-64, Debian 12's packages and micromamba" >&2
 
-.venv/wine/ready: scripts/unpack/unpack_wine.sh constraints.txt
+.venv/wine/ready: scripts/unpack/unpack_wine.sh constraints.txt .python-version
 	echo "Unpacking Wine and Python for Windows into $(@D) (1 GB)"
 	scripts/unpack/unpack_wine.sh $(@D) $(BIN)/uv
 	touch $@

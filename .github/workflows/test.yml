@@ -33,14 +33,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: make test-lowest
 
   # Some tests unpack Debian's packages, and run containers as root.
   test:
     runs-on: ubuntu-24.04
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init
     timeout-minutes: ${{ github.event_name == 'schedule' && 360 || 90 }}
     steps:
@@ -50,9 +50,9 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: "20"
+          node-version: "26"
       - uses: mamba-org/setup-micromamba@v2
-      - run: apt-get update && apt-get install -y --no-install-recommends systemd procps python3
+      - run: apt-get update && apt-get install -y --no-install-recommends systemd procps
       - run: git config --system --add safe.directory "$PWD"
       - if: github.event_name != 'schedule'
         run: .ci/run ${{ inputs.all && '--all' || '' }}
@@ -80,7 +80,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version-file: .python-version
       - run: python -m pip install --constraint constraints.txt . pytest pytest-timeout pytest-xdist hypothesis
       - run: cortex model pull
       - run: python scripts/checks/check_install.py cortex

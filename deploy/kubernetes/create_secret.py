@@ -25,7 +25,7 @@ def create_secret(account: Path) -> None:
     token, namespace = ((account / name).read_text().strip() for name in ("token", "namespace"))
     headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
     tls = ssl.create_default_context(cafile=account / "ca.crt")
-    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # The CAs of older clusters lack extensions that Python 3.13 requires.
+    tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # The CAs of older clusters lack extensions that Python requires.
     host, port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
     with closing(http.client.HTTPSConnection(host, port, timeout=TIMEOUT_SECONDS, context=tls)) as connection:
         connection.request("POST", f"/api/v1/namespaces/{namespace}/secrets", json.dumps(secret), headers)

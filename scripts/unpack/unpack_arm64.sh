@@ -1,7 +1,10 @@
 #!/bin/sh
-# Unpacks Debian's Python for arm64 and an emulator for it into the given folder, where `bin/python` then starts it.
+# Unpacks conda-forge's Python for arm64, Debian's C library and an emulator into the given folder. `bin/python` starts it.
 # apt keeps its lists in a temporary folder, so nothing is installed and no binfmt handler is registered.
 set -eu
+command -v apt-get micromamba >/dev/null
+version=$(cat .python-version)
+rm -rf "$1"
 mkdir -p "$1/bin"
 target=$(realpath "$1")
 work=$(mktemp -d)
@@ -17,9 +20,10 @@ apt_for_arm() {
 }
 
 apt_for_arm update
-apt_for_arm install --download-only --no-install-recommends python3 libstdc++6
+apt_for_arm install --download-only --no-install-recommends libstdc++6
 for package in archives/*.deb; do dpkg -x "$package" "$target/root"; done
 [ -e "$target/root/lib" ] || ln -s usr/lib "$target/root/lib"
+micromamba create --quiet --yes --prefix "$target/python" --platform linux-aarch64 --channel conda-forge --no-pyc "python=$version"
 
 # The emulator is for this machine, so it comes from the machine's own lists.
 download() { apt-get -qq -o APT::Sandbox::User="$(id -un)" -o Acquire::Retries=3 download "$1"; }
@@ -36,7 +40,7 @@ cp -L usr/bin/qemu-aarch64-static "$target/qemu-aarch64"
 cat >"$target/bin/python" <<'SCRIPT'
 #!/bin/sh
 folder=$(dirname "$0")/..
-export PYTHONEXECUTABLE="$0" PYTHONHOME="$folder/root/usr"
-exec "$folder/qemu-aarch64" -cpu cortex-a53 -L "$folder/root" "$folder/root/usr/bin/python3" "$@"
+export PYTHONEXECUTABLE="$0" PYTHONHOME="$folder/python"
+exec "$folder/qemu-aarch64" -cpu cortex-a53 -L "$folder/root" "$folder/python/bin/python3" "$@"
 SCRIPT
 chmod +x "$target/bin/python"

@@ -6,6 +6,7 @@ set -eu
 [ "$(uname -m)" = x86_64 ]
 command -v apt-get micromamba >/dev/null
 project=$PWD uv=$(realpath "$2")
+version=$(cat .python-version)
 rm -rf "$1"
 mkdir -p "$1/bin"
 target=$(realpath "$1")
@@ -31,9 +32,9 @@ printf 'LIBRARY bcryptprimitives.dll\nEXPORTS\nProcessPrng = advapi32.SystemFunc
 ld -m i386pep --shared --entry 0 -o bcryptprimitives.dll prng.def
 add_library ./bcryptprimitives.dll
 
-micromamba create --quiet --yes --prefix "$target/python" --platform win-64 --channel conda-forge python=3.12
+micromamba create --quiet --yes --prefix "$target/python" --platform win-64 --channel conda-forge "python=$version"
 rm "$target/python/DLLs/_wmi.pyd" # it crashes Wine 8, and `platform` works without it
-"$uv" pip install --quiet --python-platform x86_64-pc-windows-msvc --python-version 3.12 --only-binary :all: \
+"$uv" pip install --quiet --python-platform x86_64-pc-windows-msvc --python-version "$version" --only-binary :all: \
     --target "$target/python/Lib/site-packages" --constraints "$project/constraints.txt" \
     --requirements "$project/pyproject.toml" pytest pytest-timeout pytest-xdist hypothesis
 # Wine 8 lacks this call, and `shutil` works without it.

@@ -19,6 +19,9 @@ from cortex.bench.cluster.local_node import reserve_port
 
 ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / ".venv" / "containers" / "usr"
+PYTHON_VERSION = (ROOT / ".python-version").read_text().strip()
+# conda-forge's build, which still works when it is copied or mounted elsewhere.
+PYTHON = ROOT / ".venv" / "pythons" / PYTHON_VERSION
 # Read at import, before the tests get a scratch HOME. All checkouts share it; `make clean-containers` removes it.
 CACHE = Path.home() / ".cache" / "cortex-containers"
 STATE = Path("/run/cortex-containers")
@@ -86,6 +89,8 @@ def find_obstacle() -> str | None:
     """Return the reason why containers cannot be tested on this machine, or None."""
     if not (TOOLS.parent / "ready").exists():
         return "podman and buildah are missing: `make containers` unpacks them on Debian"
+    if not PYTHON.exists():
+        return "the Python for the base image is missing: `make pythons` installs it with micromamba"
     if not can_mount():
         return "mmdebstrap and podman need root with the right to mount, which most containers lack"
     return None

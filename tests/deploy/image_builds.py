@@ -1,4 +1,4 @@
-"""Builds the images on a base made by mmdebstrap, keeping each stage under a digest of what it is made from.
+"""Builds the images on a stand-in for their base, keeping each stage under a digest of what it is made from.
 
 Buildah's own cache (`--layers`) would copy the whole file system for every instruction if the store is vfs. So the
 stages of a Dockerfile are built one by one, unchanged but for the names by which they refer to each other.
@@ -19,7 +19,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from containers import CACHE, ROOT, TOOLS, CommandFailed, Podman, find_obstacle
+from containers import CACHE, PYTHON, ROOT, TOOLS, CommandFailed, Podman, find_obstacle
 
 # The Debian release of the Dockerfiles' default base image.
 SUITE = "trixie"
@@ -28,6 +28,9 @@ IMAGES_KEPT = 2
 
 _BUNDLE = "/etc/build-certificates.pem"
 _DOWNLOAD_VARIABLES = ("PIP_INDEX_URL", "PIP_DEFAULT_TIMEOUT", "HF_ENDPOINT", "HF_HUB_")
+_PATH = "PATH=/usr/local/bin:/usr/sbin:/usr/bin"
+# Debian's programs come first. The copied Python would look for time zones in its original folder.
+_PYTHON_SETTINGS = (f"{_PATH}:/opt/python/bin", "PYTHONTZPATH=/usr/share/zoneinfo")
 
 
 @contextmanager
@@ -47,7 +50,7 @@ def open_store(home: Path) -> Iterator[Podman]:
         yield podman
 
 
-def build_base(podman: Podman) -> str:
+def build_debian(podman: Podman) -> str:
     """Build a minimal Debian image that uses this machine's mirror and certificates. Return its tag."""
     bundle = Path(ssl.get_default_verify_paths().cafile or "/etc/ssl/certs/ca-certificates.crt")
     variables = [
@@ -57,7 +60,14 @@ def build_base(podman: Podman) -> str:
     # Empty by default. A machine whose mirror is a snapshot sets it.
     apt_config = podman.run_tool("apt-config", "dump", "Acquire::Check-Valid-Until")
     inputs = [SUITE, bundle.read_text(), apt_config, *variables]
-    return _build_once(podman, "base", inputs, partial(_bootstrap, podman, bundle, variables, apt_config))
+    return _build_once(podman, "debian", inputs, partial(_bootstrap, podman, bundle, variables, apt_config))
+
+
+def build_base(podman: Podman) -> str:
+    """Add Python and pip to Debian, without bytecode, as the official image does. Return the tag."""
+    debian = build_debian(podman)
+    packages = sorted(path.name for path in (PYTHON / "conda-meta").glob("*.json"))
+    return _build_once(podman, "base", [debian, *packages, *_PYTHON_SETTINGS], partial(_add_python, podman, debian))
 
 
 def build_image(podman: Podman, dockerfile: str) -> str:
@@ -123,8 +133,20 @@ def _bootstrap(podman: Podman, bundle: Path, variables: list[str], apt_config: s
             shutil.rmtree(root / folder)
             (root / folder).mkdir()
         shutil.copyfile(bundle, f"{root}{_BUNDLE}")
-        settings = ["PATH=/usr/local/bin:/usr/sbin:/usr/bin", *variables]
+        settings = [_PATH, *variables]
         podman.run_tool("buildah", "config", *(f"--env={setting}" for setting in settings), container)
+        podman.run_tool("buildah", "commit", container, tag)
+    finally:
+        podman.run_tool("buildah", "rm", container)
+
+
+def _add_python(podman: Podman, debian: str, tag: str) -> None:
+    container = podman.run_tool("buildah", "from", "--pull-never", debian)
+    try:
+        root = Path(podman.run_tool("buildah", "mount", container))
+        unneeded = shutil.ignore_patterns("__pycache__", "conda-meta", "include", "share", "*.a")
+        shutil.copytree(PYTHON, root / "opt/python", symlinks=True, ignore=unneeded)
+        podman.run_tool("buildah", "config", *(f"--env={setting}" for setting in _PYTHON_SETTINGS), container)
         podman.run_tool("buildah", "commit", container, tag)
     finally:
         podman.run_tool("buildah", "rm", container)

@@ -21,7 +21,7 @@ ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / ".venv"
 WORKFLOW = ROOT / ".github" / "workflows" / "release.yml"
 LOCKED = ("--constraints", ROOT / "constraints.txt")
-VERSIONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
+VERSIONS = ("3.14", "3.15")
 PATH = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
 HAS_MODEL = model_files.is_installed(local_model.FOLDER, model_files.ENGLISH)
 ALL_PARTS_WORK = "ok memory\nok backup\nok mcp\nok node\nok code\nok merge\n"
@@ -101,16 +101,10 @@ def build_package() -> dict[str, Path]:
 
 
 @cache
-def find_system_python() -> str | None:
-    python = shutil.which("/usr/bin/python3")
-    return python if python and "True" in run(python, "-c", "import sys; print(sys.version_info >= (3, 11))") else None
-
-
-@cache
 def install_wheel() -> Path:
-    """An environment with the wheel, which also works when it is mounted at /opt/cortex."""
+    """An environment with the wheel, whose scripts also work when they are copied to another environment."""
     folder = scratch_folder() / "installed"
-    run("uv", "venv", "--relocatable", "--python", find_system_python() or sys.executable, folder)
+    run("uv", "venv", "--relocatable", "--python", sys.executable, folder)
     run_installer("uv", "pip", "install", "--python", folder, *LOCKED, f"{build_package()['wheel']}[edge]")
     return folder
 

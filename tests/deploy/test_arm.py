@@ -1,4 +1,4 @@
-"""Cortex on an emulated Raspberry Pi: Debian's Python for arm64 under qemu, with text search only."""
+"""Cortex on an emulated Raspberry Pi: Python for arm64 under qemu, with text search only."""
 
 import json
 import os
@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from containers import PYTHON_VERSION
 from installations import (
     ALL_PARTS_WORK,
     LOCKED,
@@ -13,7 +14,6 @@ from installations import (
     SHARES_THE_BUILD,
     TOOLS,
     build_package,
-    find_system_python,
     run,
     run_installer,
     scratch_folder,
@@ -41,19 +41,17 @@ for arguments in json.loads(sys.argv[1]):
 
 def compile_natively(*folders: Path) -> None:
     """Bytecode is portable, and takes ten times as long to make under emulation."""
-    if python := find_system_python():
-        run(python, "-m", "compileall", "-q", *folders)
+    run(sys.executable, "-m", "compileall", "-q", *folders)
 
 
 @pytest.fixture(scope="module")
 def packages() -> Path:
     """The wheel and its dependencies for arm64."""
     folder = scratch_folder() / "arm64"
-    version = (ARM / "root" / "usr" / "bin" / "python3").resolve().name.removeprefix("python")
-    target = ["--python-platform", "aarch64-manylinux_2_28", "--python-version", version, "--target", folder]
+    target = ["--python-platform", "aarch64-manylinux_2_28", "--python-version", PYTHON_VERSION, "--target", folder]
     wheel = f"{build_package()['wheel']}[edge]"
     run_installer("uv", "pip", "install", "--python", sys.executable, *target, *LOCKED, "--only-binary", ":all:", wheel)
-    compile_natively(ARM / "root" / "usr" / "lib" / f"python{version}", *(folder / name for name in ALWAYS_IMPORTED))
+    compile_natively(ARM / "python" / "lib" / f"python{PYTHON_VERSION}", *(folder / name for name in ALWAYS_IMPORTED))
     return folder
 
 

@@ -5,7 +5,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from containers import ROOT, SHARES_THE_IMAGES, WAIT_SECONDS, CommandFailed, Container, Podman
+from containers import (
+    PYTHON_VERSION,
+    ROOT,
+    SHARES_THE_IMAGES,
+    WAIT_SECONDS,
+    CommandFailed,
+    Container,
+    Podman,
+    make_name,
+)
+from image_builds import SUITE, build_debian, run_build
 
 from cortex.bench.cluster.local_node import wait_for
 from cortex.cluster.etcd.program import list_version_warnings
@@ -31,6 +41,16 @@ def test_the_dockerfiles_share_their_first_stages() -> None:
     node, edge = ((ROOT / name).read_text().split("\nFROM ") for name in ("Dockerfile", "Dockerfile.edge"))
 
     assert node[1:4] == edge[1:4]
+
+
+@pytest.mark.parametrize("name", ["Dockerfile", "Dockerfile.edge"])
+def test_the_default_base_has_the_tested_python_and_debian(name: str) -> None:
+    assert f"\nARG BASE=python:{PYTHON_VERSION}-slim-{SUITE}\n" in (ROOT / name).read_text()
+
+
+def test_a_base_without_python_stops_the_build(podman: Podman) -> None:
+    with pytest.raises(CommandFailed, match=f"(?m)^unsuitable BASE: .* Python {PYTHON_VERSION} "):
+        run_build(podman, ROOT / "Dockerfile.edge", ROOT, make_name(), f"BASE={build_debian(podman)}")
 
 
 def test_a_node_runs_unprivileged_with_etcd_and_its_extras(podman: Podman, node: Container) -> None:

@@ -1,28 +1,27 @@
-"""A volume that an image of an earlier commit wrote, served by today's images."""
+"""A volume that the image of an earlier release wrote, served by today's images."""
 
 from collections.abc import Iterator
 from typing import Any
 
 import pytest
 from containers import ROOT, Container, Podman, make_name
-from image_builds import build_base, run_build
+from image_builds import build_debian, run_build
 
-EARLIER = "17265ba"
+RELEASES = {"0.3.0": "a10cab9f", "0.4.0": "09ed3a59"}
 
 pytestmark = pytest.mark.soak
 
 
-@pytest.fixture(scope="module")
-def earlier_image(podman: Podman, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """Built in one go from the Dockerfile as it is, with no other file of today."""
+@pytest.fixture(scope="module", params=RELEASES)
+def earlier_image(
+    podman: Podman, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
+) -> Iterator[str]:
+    """A release's image, built from its own Dockerfile, which installs Debian's Python."""
     source = tmp_path_factory.mktemp("earlier")
     tag = f"localhost/{make_name()}"
-    podman.run_tool("git", "-C", ROOT, "archive", "--output", source / "source.tar", EARLIER)
+    podman.run_tool("git", "-C", ROOT, "archive", "--output", source / "source.tar", RELEASES[request.param])
     podman.run_tool("tar", "-C", source, "-xf", source / "source.tar")
-    # The Dockerfile copies two files that the earlier commit lacks.
-    (source / "constraints.txt").touch()
-    (source / "setup.py").write_text("import setuptools\nsetuptools.setup()\n")
-    run_build(podman, ROOT / "Dockerfile", source, tag, f"BASE={build_base(podman)}")
+    run_build(podman, source / "Dockerfile", source, tag, f"BASE={build_debian(podman)}")
     yield tag
     podman("rmi", tag)
 

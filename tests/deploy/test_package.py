@@ -12,6 +12,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from containers import PYTHON_VERSION
 from installations import (
     ALL_PARTS_WORK,
     LOCKED,
@@ -22,7 +23,6 @@ from installations import (
     build_package,
     check_install,
     copy_sources,
-    find_system_python,
     install_wheel,
     run,
     run_installer,
@@ -36,20 +36,21 @@ pytestmark = SHARES_THE_BUILD
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 INSTALLERS = ("pip", "uv", "pipx")
 SOURCES = ("wheel", "sdist", "git")
-# Fifteen of the 45 combinations, in which every pair of version, installer and source occurs.
+# Six of the 18 combinations, in which each version meets every installer and every source.
 MATRIX = [
     (version, installer, SOURCES[(row + column) % len(SOURCES)])
     for row, version in enumerate(VERSIONS)
     for column, installer in enumerate(INSTALLERS)
 ]
-PLATFORMS = {
-    "x86_64-manylinux_2_28": VERSIONS,
-    "aarch64-manylinux_2_28": VERSIONS,
-    "aarch64-apple-darwin": VERSIONS,
-    "x86_64-apple-darwin": VERSIONS,
-    "x86_64-pc-windows-msvc": VERSIONS,
-    "aarch64-pc-windows-msvc": VERSIONS[1:],
-}
+PLATFORMS = (
+    "x86_64-manylinux_2_28",
+    "aarch64-manylinux_2_28",
+    "aarch64-apple-darwin",
+    "x86_64-apple-darwin",
+    "x86_64-pc-windows-msvc",
+    "aarch64-pc-windows-msvc",
+)
+FACT = "Deploys happen on Friday"
 
 
 @pytest.fixture
@@ -59,7 +60,7 @@ def home() -> Iterator[Path]:
 
 
 def has_onnxruntime(version: str, platform: str = "") -> bool:
-    return version != "3.15" and (platform, version) != ("x86_64-apple-darwin", "3.14")
+    return version != "3.15" and platform != "x86_64-apple-darwin"
 
 
 @cache
@@ -115,24 +116,52 @@ def read_first_commands(page: str) -> str:
     return (ROOT / page).read_text(encoding="utf-8").split("```sh\n")[1].split("```")[0]
 
 
+def check_semantic_search(home: Path, *command: object) -> None:
+    """Find a fact by a query that has none of its words."""
+    variables = confine_installers(home)
+    run_installer(*command, "store", FACT, cwd=home, **variables)
+    output = run_installer(*command, "search", "when do we release", "--json", cwd=home, **variables)
+    assert [hit["fact"]["content"] for hit in json.loads(output)["hits"]] == [FACT]
+
+
 def test_the_first_commands_of_the_manual_work_in_a_new_clone(home: Path) -> None:
     clone = shutil.copytree(copy_sources(), home / "clone")
     commands = read_first_commands("docs/getting-started/install.md")
-    variables = confine_installers(home) | {"PIP_CONSTRAINT": ROOT / "constraints.txt", "CORTEX_EMBEDDER_KIND": "none"}
+    variables = confine_installers(home) | {"PIP_CONSTRAINT": ROOT / "constraints.txt"}
 
     output = run_installer("bash", "-ec", commands, cwd=clone, **variables)
 
     assert "Send invoices on Wednesdays" in output
-    assert (clone / ".venv" / "bin" / "cortex").exists()
-    assert commands.endswith(read_first_commands("README.md").replace(" && ", "\n"))
+    check_semantic_search(home, clone / ".venv" / "bin" / "cortex")
 
 
-def test_uvx_runs_the_wheel(home: Path) -> None:
-    uvx = ["uvx", *LOCKED, "--python", find_system_python() or sys.executable, "--from", find_source("wheel")]
+def test_the_readme_starts_with_the_commands_of_the_manual() -> None:
+    readme, manual = map(read_first_commands, ("README.md", "docs/getting-started/install.md"))
 
-    output = run_installer(*uvx, "cortex-memory", "--version", **confine_installers(home))
+    assert readme.replace(" && ", "\n") == manual.replace(" && ", "\n")
+
+
+@pytest.mark.parametrize("source", ["wheel", pytest.param("git", marks=pytest.mark.soak)])
+def test_uvx_gives_semantic_search(home: Path, source: str) -> None:
+    uvx = ["uvx", *LOCKED, "--python", PYTHON_VERSION, "--from", find_source(source), "cortex"]
+
+    output = run_installer(*uvx, "--version", **confine_installers(home))
+    run_installer(*uvx, "model", "pull", **confine_installers(home))
 
     assert output.startswith(f"cortex {__version__} (")
+    check_semantic_search(home, *uvx)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("installer", ["uv tool", "pipx"])
+@pytest.mark.parametrize("source", ["wheel", "git"])
+def test_a_tool_installer_gives_semantic_search(home: Path, installer: str, source: str) -> None:
+    variables = confine_installers(home)
+
+    run_installer(*installer.split(), "install", "--python", PYTHON_VERSION, find_source(source), **variables)
+    run_installer(home / "bin" / "cortex", "model", "pull", **variables)
+
+    check_semantic_search(home, home / "bin" / "cortex")
 
 
 @pytest.mark.soak
@@ -177,9 +206,8 @@ def test_it_installs_and_works(home: Path, version: str, installer: str, source:
     assert not (home / ".cortex" / "program").exists(), "a permanent installation needs no copy"
 
 
-@pytest.mark.parametrize(
-    ("platform", "version"), [(name, version) for name, versions in PLATFORMS.items() for version in versions]
-)
+@pytest.mark.parametrize("platform", PLATFORMS)
+@pytest.mark.parametrize("version", VERSIONS)
 def test_every_version_that_an_installer_chooses_has_a_wheel(platform: str, version: str) -> None:
     target = ["--python", sys.executable, "--python-platform", platform, "--python-version", version]
     # No `--only-binary`: it would go back to an older version, while pip and uv compile the newest one.

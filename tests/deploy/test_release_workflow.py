@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from installations import PATH, WORKFLOW, read_step, run
+from containers import PYTHON_VERSION
+from installations import PATH, VERSIONS, WORKFLOW, read_step, run
 
 from suites import needs
 
@@ -22,6 +23,14 @@ def check_tag(folder: Path, tag: str, version: str) -> None:
 @needs("actionlint", shutil.which("actionlint", path=PATH), "make actionlint")
 def test_actionlint_finds_nothing() -> None:
     assert run("actionlint", *WORKFLOW.parent.glob("*.yml")) == ""
+
+
+def test_the_workflows_use_the_supported_pythons() -> None:
+    wheel_job = yaml.safe_load(WORKFLOW.read_text())["jobs"]["test-wheel"]
+    test_job = yaml.safe_load(WORKFLOW.with_name("test.yml").read_text())["jobs"]["test"]
+
+    assert tuple(wheel_job["strategy"]["matrix"]["python"]) == VERSIONS
+    assert test_job["container"]["image"].startswith(f"python:{PYTHON_VERSION}-")
 
 
 def test_a_job_that_may_write_waits_for_every_test() -> None:

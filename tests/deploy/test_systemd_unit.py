@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from containers import PYTHON
 from installations import (
     HAS_MODEL,
     ROOT,
     SHARES_THE_BUILD,
-    find_system_python,
     install_wheel,
     run,
     wait_until,
@@ -37,10 +37,10 @@ def cgroup() -> Iterator[Path]:
     """A new control group below that of the tests, for systemd to manage."""
     if os.geteuid():
         skip_for_privilege("booting systemd needs root")
-    if not (all(map(shutil.which, ("systemd-analyze", "curl", "pgrep"))) and find_system_python()):
-        pytest.skip(
-            describe_missing("systemd, curl, pgrep or Python 3.11", "apt-get install systemd curl procps python3")
-        )
+    if not all(map(shutil.which, ("systemd-analyze", "curl", "pgrep"))):
+        pytest.skip(describe_missing("systemd, curl or pgrep", "apt-get install systemd curl procps"))
+    if not PYTHON.exists():
+        pytest.skip(describe_missing("a Python that can be mounted in /opt", "make pythons"))
     mounts = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     writable = [path for _, path, kind, *_ in mounts if kind == "cgroup2" and os.access(path, os.W_OK)]
     if not writable or subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], check=False).returncode:
@@ -56,8 +56,9 @@ def cgroup() -> Iterator[Path]:
 
 @pytest.fixture
 def shell(cgroup: Path, tmp_path: Path) -> Iterator[Shell]:
-    """Runs scripts as root on the booted system, which has Cortex in /opt/cortex."""
-    shared = [install_wheel(), "/opt/cortex", ROOT / "deploy", "/root/deploy"]
+    """Runs scripts as root on the booted system, which has Python in /opt/python and Cortex in /opt/cortex."""
+    shared = [PYTHON, "/opt/python", ROOT / "deploy", "/root/deploy"]
+    shared += [install_wheel() / "lib", "/opt/cortex/lib", install_wheel() / "bin", "/root/scripts"]
     shared += [local_model.MODELS, "/root/models"] if HAS_MODEL else []
     join_cgroup = ["sh", "-ec", 'echo $$ >"$0/cgroup.procs"; exec "$@"', cgroup]
     isolate = ["setpriv", "--pdeathsig", "KILL", "unshare", *NAMESPACES, "--kill-child"]
@@ -77,6 +78,8 @@ def shell(cgroup: Path, tmp_path: Path) -> Iterator[Shell]:
             wait_until(find_systemd)
             systemd = find_systemd()
             wait_until(lambda: run_script("systemctl is-system-running || true") == "running")
+            # The system has no network, so the packages are mounted instead of installed.
+            run_script("/opt/python/bin/python3 -m venv --without-pip /opt/cortex; cp scripts/cortex /opt/cortex/bin")
             yield run_script
             print(run_script("cat /dev/console /var/log/services || true"))
         finally:
