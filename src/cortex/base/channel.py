@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     if sys.platform == "win32":
         from multiprocessing.connection import PipeConnection
 
-        type Channel = "Connection | PipeConnection"
+        type Channel = Connection | PipeConnection
     else:
-        type Channel = "SocketChannel | Connection"
+        type Channel = SocketChannel | Connection
 
 PACKAGE = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 # Connecting waits only while the listener's backlog is full.

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import closing
-from itertools import islice
+from itertools import batched
 from pathlib import Path
 from typing import Any
 
@@ -47,8 +47,7 @@ def run_in_loop[T](app: App, work: Callable[[App], Coroutine[Any, Any, T]]) -> T
 
 
 async def store(app: App, texts: Iterable[Text]) -> None:
-    source = iter(texts)
-    while batch := list(islice(source, limits.BATCH_FACTS_MAX)):
+    for batch in batched(texts, limits.BATCH_FACTS_MAX):
         await app.call(StoreFacts(facts=to_new_facts(batch)))
 
 

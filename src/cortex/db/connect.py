@@ -30,7 +30,6 @@ STATEMENTS = 300
 
 # Domain functions take a `Tx`: a connection with an open transaction.
 type Tx = apsw.Connection
-type SqlValue = int | float | str | bytes | None
 
 APPLICATION_ID = 0x43747831  # "Ctx1" in the file header, which identifies a Cortex database
 
@@ -285,8 +284,8 @@ def enable_wal(connection: apsw.Connection, wait_ms: int) -> None:
 type Bindings = Sequence[Any] | Mapping[str, Any]
 
 
-def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> SqlValue:
-    row: Any = tx.execute(sql, bindings).fetchone()
+def query_value(tx: Tx, sql: str, bindings: Bindings = ()) -> Any:
+    row = tx.execute(sql, bindings).fetchone()
     return None if row is None else row[0]
 
 

@@ -29,7 +29,7 @@ class Files(Struct, frozen=True):
 # The syntax that a client accepts: strict JSON, JSON with comments, JSON with comments and trailing commas, TOML or
 # YAML. A client ignores the whole file if it cannot parse it. If the syntax is unknown, use `commas`, the most lenient.
 type Form = Literal["json", "comments", "commas", "toml", "yaml"]
-type Json = "dict[str, Json] | list[Json] | str | int | float | bool | None"
+type Json = dict[str, Json] | list[Json] | str | int | float | bool | None
 type Keys = tuple[str, ...]
 
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import batched, groupby
 from pathlib import Path
 
 import msgspec
@@ -139,8 +139,7 @@ def _compare_products(
                         product.add(user, exchange)
                     product.search(user, "warm up", scores.TOP_K)
                 samples[name].add_ms.append(lap.cpu_ms / len(chat))
-        for start in range(0, len(questions), _QUESTIONS_PER_ROUND):
-            batch = questions[start : start + _QUESTIONS_PER_ROUND]
+        for batch in batched(questions, _QUESTIONS_PER_ROUND):
             for name, product in opened.items():
                 with ServerLap(server_pids.get(name)) as lap:
                     samples[name].recalls += [_measure_recall(product, question) for question in batch]

@@ -8,7 +8,7 @@ import hashlib
 import importlib
 import importlib.metadata
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import count, islice
+from itertools import batched, count, islice
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -77,7 +77,7 @@ def measure_searches(task: Task) -> list[Figure]:
     texts = corpus.generate_facts(task.size)
     supply = _FactEncoder()
     wall_ms = 0.0
-    while batch := list(islice(texts, limits.BATCH_FACTS_MAX)):
+    for batch in batched(texts, limits.BATCH_FACTS_MAX):
         arguments = supply.encode(batch)
         with Lap() as lap:
             store.add(*arguments)

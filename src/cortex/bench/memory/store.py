@@ -6,7 +6,7 @@ import shutil
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, closing
-from itertools import islice
+from itertools import batched, islice
 from pathlib import Path
 
 import apsw
@@ -166,7 +166,6 @@ async def measure_concurrent(shared: App, each: App, rounds: int, where: str) ->
 
 async def _measure_throughput(app: App, texts: list[corpus.Text]) -> float:
     started = time.perf_counter()
-    for first in range(0, len(texts), AT_ONCE):
-        wave = texts[first : first + AT_ONCE]
+    for wave in batched(texts, AT_ONCE):
         await asyncio.gather(*(app.call(StoreFact(content=text.content, project=text.project)) for text in wave))
     return len(texts) / (time.perf_counter() - started)

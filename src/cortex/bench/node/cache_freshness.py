@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from itertools import accumulate, islice
+from itertools import accumulate, batched, islice
 
 import msgspec
 
@@ -208,8 +208,7 @@ def _generate_unique_words() -> Iterator[str]:
 
 
 async def _fill(app: App, slots: list[Slot]) -> None:
-    for first in range(0, len(slots), limits.BATCH_FACTS_MAX):
-        batch = slots[first : first + limits.BATCH_FACTS_MAX]
+    for batch in batched(slots, limits.BATCH_FACTS_MAX):
         facts = [NewFact(content=slot.format_fact(0), project=slot.project, key=slot.word) for slot in batch]
         await app.call(StoreFacts(facts=facts))
 

@@ -7,6 +7,7 @@ import shlex
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
+from itertools import batched
 from pathlib import Path
 
 import apsw
@@ -317,8 +318,7 @@ def _import_discovered(
     for _, group in itertools.groupby(sorted(discovered, key=_get_batch_key), key=_get_batch_key):
         similar = list(group)
         with _choose_database(settings, dry_run=dry_run, is_private=similar[0].is_private) as target:
-            for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
-                batch = similar[start : start + limits.IMPORT_FILES_MAX]
+            for batch in batched(similar, limits.IMPORT_FILES_MAX):
                 files += _import_batch(target, batch, all_skipped, naming, dry_run=dry_run, allow_secret=allow_secret)
     if settings.url is not None or settings.db.exists():
         for project in dict.fromkeys((naming.project, project_detection.USER)):

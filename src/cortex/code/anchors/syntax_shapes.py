@@ -15,7 +15,7 @@ from tree_sitter import Node
 from cortex.code.syntax.parsing import parse_source
 
 # A token, or a node's type followed by its parts.
-type Shape = "str | list[Shape]"
+type Shape = str | list[Shape]
 
 _SCRIPTS = frozenset({"javascript", "typescript", "tsx"})
 _OPTIONAL_SEMICOLONS = _SCRIPTS | {"python", "go", "kotlin", "ruby", "shell", "css"}

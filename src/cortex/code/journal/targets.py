@@ -1,5 +1,6 @@
 """Validation and inspection of the paths that a write changes. Links are never followed."""
 
+import ntpath
 import os
 import re
 import stat
@@ -20,10 +21,6 @@ _JUNCTION = 1 << 29  # the "name surrogate" bit of a Windows reparse tag
 # Every spelling that some file system reads as `.git`. HFS+ skips the invisible characters.
 _GIT_NAME = re.compile(r"(\.git|git~1)[. ]*(:.*)?", re.IGNORECASE | re.DOTALL)
 _INVISIBLE = re.compile("[\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
-# Windows opens a device for the first names, drops a final dot or space, and rejects the other characters.
-_INVALID_ON_WINDOWS = re.compile(
-    r'^(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[1-9¹²³]) *(\.|\Z)|[. ]\Z|[\x01-\x1f<>"|?*]', re.IGNORECASE
-)
 
 
 def check_path(path: str) -> None:
@@ -35,7 +32,7 @@ def check_path(path: str) -> None:
             raise OutOfScope(f"{path!r} is not a path inside the tree", "use a path relative to the root")
         if _GIT_NAME.fullmatch(_INVISIBLE.sub("", name)) or name.lower().startswith(paths.STAGING_PREFIX):
             raise OutOfScope(f"{quote_path(path)} is reserved for git or Cortex", "choose another path")
-        if sys.platform == "win32" and _INVALID_ON_WINDOWS.search(name):
+        if sys.platform == "win32" and ntpath.isreserved(name):
             raise Invalid(f"Windows does not allow the name {name!r} in {quote_path(path)}", "choose another name")
         if len(name.encode()) > NAME_BYTES_MAX:
             raise Invalid(f"a name in {quote_path(path)} has more than {NAME_BYTES_MAX} bytes")

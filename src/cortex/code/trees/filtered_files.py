@@ -6,6 +6,7 @@ Cortex never runs a filter. Git's index shows which blob a file was checked out 
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from itertools import batched
 
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.tree import Tree
@@ -27,8 +28,7 @@ def select_checked_out(tree: Tree, commit: Tree, paths: Iterable[str]) -> set[st
     fields = rules.git.run("check-attr", "-z", "--stdin", "filter", stdin=names).split("\0") if names else []
     filtered = [path for path, name in zip(fields[:-1:3], fields[2::3], strict=True) if name != "unspecified"]
     unedited = set()
-    for start in range(0, len(filtered), _PATHS_PER_COMMAND):
-        batch = filtered[start : start + _PATHS_PER_COMMAND]
+    for batch in batched(filtered, _PATHS_PER_COMMAND):
         listing = rules.git.run("--literal-pathspecs", "ls-files", "--stage", "--debug", "-z", "--", *batch)
         for blob, path, seconds, nanoseconds, size in _ENTRY.findall(listing):
             with suppress(OSError):

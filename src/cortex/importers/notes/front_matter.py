@@ -20,7 +20,7 @@ IMPORT_FRONT_LINES_MAX = 1_000
 _DEPTH_MAX = 12
 _PARSED_CHARS_MAX = 64 << 10
 
-type Value = "str | bool | list[Value] | dict[str, Value]"
+type Value = str | bool | list[Value] | dict[str, Value]
 
 _CLOSING = {"---": ("---", "..."), "+++": ("+++",), ";;;": (";;;",), "{": ("}",)}
 _OPENING = re.compile(r"(---|\+\+\+|;;;|\{)(?:yaml|toml|json)?")

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from functools import cache
+from itertools import batched
 from operator import attrgetter
 from pathlib import Path
 
@@ -195,8 +196,7 @@ class ChangedFilesTarget:
         get_batch_key = attrgetter("format", "is_private")
         for (form, is_private), group in itertools.groupby(sorted(discovered, key=get_batch_key), get_batch_key):
             similar = list(group)
-            for start in range(0, len(similar), limits.IMPORT_FILES_MAX):
-                batch = similar[start : start + limits.IMPORT_FILES_MAX]
+            for batch in batched(similar, limits.IMPORT_FILES_MAX):
                 request = ImportFiles(
                     paths=[str(self._view.locate(each.path)) for each in batch],
                     scopes=discovery.map_scopes(batch, build_naming(self._source, shared=False)),

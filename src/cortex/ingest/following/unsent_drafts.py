@@ -9,6 +9,7 @@ import re
 import time
 from collections.abc import Mapping
 from contextlib import closing, suppress
+from itertools import batched
 from pathlib import Path
 from typing import ClassVar
 
@@ -196,7 +197,6 @@ async def _make_private(ctx: Context, project: str, fact_ids: list[str]) -> None
     if not fact_ids:
         return
     await moving.move_facts(ctx, fact_ids, keep=set(fact_ids))
-    for start in range(0, len(fact_ids), limits.IMPORT_BATCH_FACTS):
-        batch = tuple(fact_ids[start : start + limits.IMPORT_BATCH_FACTS])
+    for batch in batched(fact_ids, limits.IMPORT_BATCH_FACTS):
         await ctx.journal.commit(DraftsHeldBack(actor=ctx.caller.actor, at=ctx.now(), project=project, fact_ids=batch))
     await moving.erase_copies(ctx, fact_ids)

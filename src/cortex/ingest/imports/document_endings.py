@@ -1,7 +1,7 @@
 """Ending the facts of entries that a file no longer contains. `--as-of` still finds them."""
 
-import itertools
 from collections.abc import Iterable, Sequence
+from itertools import batched
 from typing import Any, NamedTuple
 
 import msgspec
@@ -133,8 +133,7 @@ async def mark_gone(
     ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True, document: str | None = None
 ) -> None:
     """Record that facts, given with their projects, have outlived their entries, or that the entries are back."""
-    for start in range(0, len(facts), limits.IMPORT_BATCH_FACTS):
-        batch = tuple(facts[start : start + limits.IMPORT_BATCH_FACTS])
+    for batch in batched(facts, limits.IMPORT_BATCH_FACTS):
         await ctx.journal.commit(
             EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone, document=document)
         )
@@ -217,8 +216,7 @@ def list_in_files(ctx: Context, fact: Fact, files: list[str]) -> ImportedChange:
 async def commit_quietly(ctx: Context, changes: Sequence[ImportedChange], run: ImportRun | None = None) -> None:
     """Record changes as made by an import, without counting them in a file's report."""
     name, form = (run.name, run.format) if run else ("", "ended")
-    remaining = iter(changes)
-    while batch := tuple(itertools.islice(remaining, limits.IMPORT_BATCH_FACTS)):
+    for batch in batched(changes, limits.IMPORT_BATCH_FACTS):
         step = import_changes.create_closing_run(ctx, batch[0].new.project, name, form)
         await ctx.journal.commit(FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch))
 

@@ -8,6 +8,7 @@ earlier versions.
 import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import batched
 from typing import Any, NamedTuple
 
 import msgspec
@@ -202,8 +203,7 @@ def select_by_ids(tx: Tx, columns: str, ids: Iterable[str], now: str, reach: Pro
     """Yield the columns of each accessible fact that is not retracted. The first is true if the fact is current."""
     visible, bindings = TimeView(now).to_sql()
     within, patterns = reach.to_sql("p.name") if reach.limited else ("1", {})
-    remaining = iter(ids)
-    while some := list(itertools.islice(remaining, _IDS_PER_QUERY)):
+    for some in batched(ids, _IDS_PER_QUERY):
         values = {**bindings, **patterns, "ids": msgspec.json.encode(some).decode()}
         yield from tx.execute(f"SELECT {visible}, {columns} {_BY_IDS} AND {within}", values).fetchall()
 

@@ -1,6 +1,7 @@
 """Revisions made by an import. They are recorded so that a later import can distinguish them from other changes."""
 
 from collections.abc import Sequence
+from itertools import batched
 from typing import ClassVar
 
 from msgspec import Struct, structs
@@ -172,8 +173,7 @@ def create_closing_run(ctx: Context, project: str, name: str = "", form: str = "
 
 async def commit_changes(task: ImportTask, run: ImportRun, changes: Sequence[ImportedChange]) -> None:
     ctx = task.ctx
-    for start in range(0, len(changes), limits.IMPORT_BATCH_FACTS):
-        batch = tuple(changes[start : start + limits.IMPORT_BATCH_FACTS])
+    for batch in batched(changes, limits.IMPORT_BATCH_FACTS):
         step = structs.replace(run, id=ctx.new_id(), salt=ctx.new_salt(), project=batch[0].new.project)
         command = FileChangesImported(actor=ctx.caller.actor, at=ctx.now(), run=step, changes=batch)
         duplicates = 0 if task.request.dry_run else await ctx.journal.commit(command)

@@ -6,8 +6,9 @@ proves who voted, so an imported agent gets an unused name and cannot impersonat
 
 import itertools
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import Any
 
 from cortex.base import ids, limits
@@ -136,17 +137,13 @@ async def import_votes(ctx: Context, state: VotesImport, facts: Facts) -> None:
     await signing.ensure_log(ctx)
     # Drop cached keys, which another process may have rotated.
     ctx.keyring.forget()
-    for agents in _split_batches(state.source.agents, IMPORT_OLD_AGENTS_BATCH):
+    for agents in batched(state.source.agents, IMPORT_OLD_AGENTS_BATCH):
         _note_agents(state, await _register(ctx, state, agents))
     done = 0
-    for votes in _split_batches(_select_votes(ctx, state, facts), limits.VOTES_BATCH_MAX):
+    for votes in batched(_select_votes(ctx, state, facts), limits.VOTES_BATCH_MAX):
         await _cast_votes(ctx, state, votes)
         done += len(votes)
         ctx.progress(done, len(state.source.votes), state.label)
-
-
-def _split_batches[T](items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
-    return (items[at : at + size] for at in range(0, len(items), size))
 
 
 async def _register(ctx: Context, state: VotesImport, agents: Sequence[OldAgent]) -> list[_NamedAgent]:

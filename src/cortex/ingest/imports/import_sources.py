@@ -6,6 +6,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import batched
 from pathlib import Path
 from typing import Protocol
 from urllib.parse import unquote
@@ -165,8 +166,7 @@ async def _keep_known_names(
     """Give files the names that earlier imports used for them. Also return any other names that they had."""
     sources: list[SourceFile] = []
     extra_names: dict[str, list[str]] = {}
-    for start in range(0, len(source_files.files), limits.IMPORT_FILES_MAX):
-        batch = source_files.files[start : start + limits.IMPORT_FILES_MAX]
+    for batch in batched(source_files.files, limits.IMPORT_FILES_MAX):
         candidates = [[source.name, *source_files.list_former_names(source)] for source in batch]
         ambiguous = [name for names in candidates if len(names) > 1 for name in names]
         known = await target.find_names(ambiguous) if ambiguous else set()

@@ -1,7 +1,6 @@
 """Semantic fact selection for a prompt with an HTTP embedder. It runs in the hook's own process, without NumPy."""
 
 import math
-import operator
 import time
 
 from cortex.base import limits
@@ -66,7 +65,7 @@ def embed_prompt(settings: Settings, subject: str, started: float) -> PromptEmbe
     batches = BatchEmbedder(lambda texts: endpoint.embed(texts, max(0.001, deadline - time.monotonic())), prefix)
     outcomes = batches.embed_each([subject, meaning_match.NEUTRAL_PROMPT, meaning_match.UNRELATED_PROMPT])
     prompt, neutral, unrelated = (_normalize(outcome) for _, outcome in outcomes)
-    unrelated_cosine = sum(map(operator.mul, neutral, unrelated, strict=False))
+    unrelated_cosine = math.sumprod(neutral, unrelated)
     return PromptEmbedding(
         embedder=choose.get_embedder_name(settings) or "",
         prompt=prompt,

@@ -2,7 +2,7 @@
 
 import hmac
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from typing import Any, NamedTuple
 
 from cortex.base import limits
@@ -64,7 +64,7 @@ def check(tx: Tx, origin: str, findings: Findings, *, since: int, progress: Prog
     stored_count = reason_count = done = 0
     total = query_integer(tx, "SELECT size FROM vote_log") - since
     rows: Any = tx.execute(_LEAVES, (since,))
-    while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
+    for chunk in batched(rows, limits.TEXT_CHUNK_LEAVES):
         for row in chunk:
             claim = _parse_claim(row)
             if claim is None:

@@ -20,7 +20,7 @@ from cortex.memory.sessions import kept_sessions
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage
 
-type FindPassage = "Callable[[Fact], FactPassage | None]"
+type FindPassage = Callable[[Fact], FactPassage | None]
 
 # The tokens of the shortest possible line.
 RECALL_LINE_TOKENS = 12

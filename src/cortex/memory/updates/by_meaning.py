@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import islice
+from itertools import batched
 from typing import Any
 
 import numpy as np
@@ -95,7 +95,7 @@ def _compare(texts: list[bytes], pool: Iterable[Any]) -> tuple[list[int], NDArra
     usable = (one for one in pool if one[1] and len(one[1]) % DIMENSION == 0)
     row_ids: list[int] = []
     blocks = [np.empty((len(texts), 0), dtype=np.float32)]
-    while rows := list(islice(usable, POOL_BLOCK_ROWS)):
+    for rows in batched(usable, POOL_BLOCK_ROWS):
         row_ids += [row_id for row_id, _ in rows]
         others = [codes for _, codes in rows]
         block = vectors @ _decode(b"".join(others)).T

@@ -5,6 +5,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 from typing import ClassVar
 
 from cortex.db.connect import Tx, query_value
@@ -157,8 +158,7 @@ async def drop_vote_reasons(ctx: Context, fact_ids: Sequence[str]) -> list[str]:
 
 
 async def end_versions(ctx: Context, fact_ids: Sequence[str]) -> None:
-    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
-        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+    for batch in batched(fact_ids, ERASE_BATCH_FACTS):
         await ctx.journal.commit(VersionsEnded(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
 
 
@@ -170,8 +170,7 @@ async def announce_names(ctx: Context, selected: Sequence[str]) -> None:
     """Mark an erasure that follows moves, because a peer may have moved a fact since the last sync."""
     if not await ctx.database.read(is_synced):
         return
-    for start in range(0, len(selected), ERASE_BATCH_FACTS):
-        batch = tuple(selected[start : start + ERASE_BATCH_FACTS])
+    for batch in batched(selected, ERASE_BATCH_FACTS):
         await ctx.journal.commit(ErasuresNamed(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
 
 

@@ -9,6 +9,7 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
+from itertools import batched
 from typing import Literal
 from weakref import WeakKeyDictionary
 
@@ -124,8 +125,7 @@ async def _sweep_facts(ctx: Context, waiting: Sequence[str], *, retries: bool) -
     _blocked.pop(database, None)
     if not await asyncio.to_thread(clear_activity, ctx.settings, waiting):
         return "activity"
-    for start in range(0, len(waiting), SWEEP_BATCH_ROWS):
-        batch = waiting[start : start + SWEEP_BATCH_ROWS]
+    for batch in batched(waiting, SWEEP_BATCH_ROWS):
         await ctx.database.write(partial(erasure.mark_scrubbed, fact_ids=batch, at=ctx.now()))
     return None
 

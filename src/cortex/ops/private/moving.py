@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
+from itertools import batched
 from typing import Any, ClassVar
 
 from msgspec import Struct, structs
@@ -170,8 +171,7 @@ async def _copy_links(ctx: Context, private: Context, histories: dict[str, list[
 
 
 async def join_copies(ctx: Context, private: Context, links: list[tuple[str, str, str]]) -> None:
-    for start in range(0, len(links), ERASE_BATCH_FACTS):
-        batch = tuple(links[start : start + ERASE_BATCH_FACTS])
+    for batch in batched(links, ERASE_BATCH_FACTS):
         await private.journal.commit(LinksCopied(actor=ctx.caller.actor, at=ctx.now(), links=batch))
 
 

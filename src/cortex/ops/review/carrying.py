@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import batched
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx, query_value
@@ -56,8 +57,7 @@ async def carry_decisions(
         # A link between the two databases is stored only in the private one.
         own_links = sorted(link for link in links if link[1].file == file)
         new = await ctx.database.read(partial(_plan_marks, facts=own_facts, links=own_links))
-        for start in range(0, len(new), _BATCH_MARKS):
-            batch = tuple(new[start : start + _BATCH_MARKS])
+        for batch in batched(new, _BATCH_MARKS):
             await ctx.journal.commit(ReviewRecorded(actor=ctx.caller.actor, at=ctx.now(), marks=batch))
 
 

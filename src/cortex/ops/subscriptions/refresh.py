@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
+from itertools import batched
 from typing import Any
 
 from msgspec import structs
@@ -277,8 +278,7 @@ async def set_outdated(ctx: Context, name: str, since: str | None) -> None:
 
 async def erase_facts(ctx: Context, name: str, fact_ids: Sequence[str]) -> None:
     """Erase facts of a copy. Unlike `forget`, this keeps no hashes of their lines, which would block an import."""
-    for start in range(0, len(fact_ids), ERASE_BATCH_FACTS):
-        batch = tuple(fact_ids[start : start + ERASE_BATCH_FACTS])
+    for batch in batched(fact_ids, ERASE_BATCH_FACTS):
         await commit_as_server(ctx, CopyChanged(actor=ACTOR, at=ctx.now(), project=name, erased=batch))
 
 

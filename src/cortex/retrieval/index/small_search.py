@@ -4,7 +4,7 @@ Importing NumPy takes longer than a hook may. This search compares sign bits, an
 """
 
 import heapq
-import operator
+import math
 from collections.abc import Sequence
 from typing import Any
 
@@ -50,7 +50,7 @@ def find_nearest(
         _EXACT_PER_RESULT * depth, rows, key=lambda row: (int.from_bytes(row[0]) & mask ^ signs).bit_count()
     )
     hits = [
-        VectorHit(row, scale * sum(map(operator.mul, memoryview(codes).cast("b"), vector, strict=False)), start, end)
+        VectorHit(row, scale * math.sumprod(memoryview(codes).cast("b"), vector), start, end)
         for codes, scale, row, start, end in likely
     ]
     hits.sort(key=lambda hit: -hit.cosine)

@@ -9,7 +9,7 @@ import operator
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import batched
 from json.encoder import encode_basestring
 from typing import Any
 
@@ -129,15 +129,14 @@ def _build_verified_state(walk: _Walk) -> VerifiedVotesLog:
     )
 
 
-def _iter_chunks(tx: Tx, after: int | None) -> Iterator[list[Row]]:
+def _iter_chunks(tx: Tx, after: int | None) -> Iterator[tuple[Row, ...]]:
     """Yield chunks of all rows, or of those after row `after`, reading the table rather than an index."""
     where = "" if after is None else f"WHERE id > {after:d}"
     rows: Any = tx.execute(f"SELECT {COLUMNS} FROM vote_ledger NOT INDEXED {where} ORDER BY id")
-    while chunk := list(islice(rows, _CHUNK)):
-        yield chunk
+    yield from batched(rows, _CHUNK)
 
 
-def _check_chunk(tx: Tx, walk: _Walk, rows: list[Row], checker: checkpoints.CheckpointChecker) -> None:
+def _check_chunk(tx: Tx, walk: _Walk, rows: tuple[Row, ...], checker: checkpoints.CheckpointChecker) -> None:
     hashes = _hash_rows(rows, walk.origin)
     if hashes is None or not _is_chunk_valid(walk, rows, hashes):
         hashes = [_check_row(walk, row) for row in rows]

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import cached_property
-from itertools import islice
+from itertools import batched
 from typing import Any
 
 import apsw
@@ -100,7 +100,7 @@ def _replay(
     rows: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger NOT INDEXED {where} ORDER BY id")
     range_ = [] if log is None else merkle.decode_range(log.range, log.size)
     done = 0
-    while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
+    for chunk in batched(rows, limits.TEXT_CHUNK_LEAVES):
         for row in chunk:
             idx = row[0] - 1
             ts = _read_time(row, origin, findings)

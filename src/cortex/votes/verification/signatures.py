@@ -6,7 +6,7 @@ It uses one thread, because several threads were measured to be no faster.
 from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from itertools import islice, pairwise
+from itertools import batched, pairwise
 from typing import Any
 
 from cortex.base import limits
@@ -67,11 +67,10 @@ def check(
     return state.done
 
 
-def _iter_chunks(tx: Tx, start: int) -> Iterator[list[_Row]]:
+def _iter_chunks(tx: Tx, start: int) -> Iterator[tuple[_Row, ...]]:
     where = f"WHERE id > {start:d}" if start else ""
     rows: Any = tx.execute(f"SELECT {logs.LEAF_COLUMNS} FROM vote_ledger NOT INDEXED {where} ORDER BY id")
-    while chunk := list(islice(rows, limits.TEXT_CHUNK_LEAVES)):
-        yield chunk
+    yield from batched(rows, limits.TEXT_CHUNK_LEAVES)
 
 
 def _check_row(state: _Pass, row: _Row) -> None:
