@@ -118,8 +118,10 @@ def test_help_fits_on_one_screen() -> None:
 
 def test_the_readme_begins_with_the_two_commands() -> None:
     blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)
+    version = (ROOT / ".python-version").read_text().strip()
 
-    assert blocks[:2] == ["pip install . && cortex quickstart\n", "make test\n"]
+    assert blocks[0] == f"python{version} -m venv .venv && . .venv/bin/activate && pip install . && cortex quickstart\n"
+    assert blocks[1] == "make test\n"
 
 
 @cache

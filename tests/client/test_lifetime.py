@@ -273,6 +273,6 @@ def test_every_result_class_has_to_dict() -> None:
 def test_sync_methods_have_the_parameters_of_the_async_ones() -> None:
     def list_parameters(kind: type) -> dict[str, object]:
         names = (name for name in dir(kind) if not name.startswith("_"))
-        return {name: inspect.signature(getattr(kind, name)).parameters for name in names}
+        return {name: list(map(str, inspect.signature(getattr(kind, name)).parameters.values())) for name in names}
 
     assert list_parameters(cortex.Cortex) == list_parameters(cortex.SyncCortex)

@@ -176,7 +176,7 @@ def test_incompatible_server_is_unavailable(home: Path, answer: Any) -> None:
 
 @pytest.mark.parametrize("status", [200, 400])
 def test_deeply_nested_response_is_unavailable(home: Path, status: int) -> None:
-    body = b'{"unknown":' + b"[" * 100_000 + b"]" * 100_000 + b"}"
+    body = b'{"unknown":' + b"[" * 1_000_000 + b"]" * 1_000_000 + b"}"
 
     with serve_responses((status, {}, body)) as (url, _), pytest.raises(cortex.Unavailable, match="not from Cortex"):
         call(settings(home, url=url), ReadStatus())

@@ -195,7 +195,7 @@ def test_meta_may_be_as_deep_as_the_limit_and_no_deeper(tmp_path: Path) -> None:
 
 
 def test_a_bad_line_does_not_stop_the_next(tmp_path: Path) -> None:
-    bad = [b"{", b"[1]", b"7", b'{"content": "\xff"}', b'{"a":' + b"[" * 5_000, b"null"]
+    bad = [b"{", b"[1]", b"7", b'{"content": "caf\xc3\xa9 \xff"}', b'{"a":' + b"[" * 5_000, b"null"]
     path = write(tmp_path, b'{"content": "first"}\n' + b"\n".join(bad) + b'\n\r\n{"content": "last"}')
 
     first, *skipped, last = read(path, "jsonl")

@@ -3,6 +3,7 @@
 import ast
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import get_args
@@ -54,7 +55,7 @@ def list_type_names(annotation: object) -> set[str]:
 def test_each_declared_step_takes_its_operations_request() -> None:
     for operation in OPERATIONS:
         for step in list_steps(operation):
-            signature = inspect.signature(step)
+            signature = inspect.signature(step, annotation_format=Format.STRING)
             accepted = list_type_names(signature.parameters["request"].annotation)
             returned = list_type_names(signature.return_annotation)
             assert accepted & {"R", operation.request.__name__}, (operation.name, step)

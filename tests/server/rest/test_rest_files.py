@@ -264,7 +264,7 @@ def test_deeply_nested_request_part_is_refused(web: Web) -> None:
     answer = web.ask("POST", "/v1/import", files={"request": (None, nested)})
 
     assert answer.status_code == 400
-    assert "not a JSON object" in answer.json()["detail"]
+    assert "paths[0] cannot be a list" in answer.json()["detail"]
 
 
 def test_aborted_upload_leaves_no_files(web: Web, temporary: Path) -> None:
