@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
 # The memory that a command needs once Python has started, including its libraries.
-COMMAND_MEMORY_MB = 38
+COMMAND_MEMORY_MB = 45
 # Higher than the number of objects that a typical command imports, but low enough to limit garbage.
 COLLECTED_AFTER_OBJECTS = 100_000
 # Long-running commands, which keep Python's default garbage collector settings.
