@@ -61,6 +61,19 @@ def test_an_old_encoding_is_recognised_and_named(tmp_path: Path, encoding: str, 
     assert f"read as {encoding}" in notices(path, "text")
 
 
+@pytest.mark.parametrize("line", ["Il server è lento", "The screen is 1920 × 1080", "See § 5", "Meet à la gare"])
+def test_a_lone_accent_or_symbol_is_not_read_as_cyrillic(tmp_path: Path, line: str) -> None:
+    path = write(tmp_path, f"We deploy on Friday after the tests pass.\n\n{line}\n".encode("cp1252"))
+
+    assert items(path, "text")[-1].content == line
+
+
+def test_short_chinese_cells_are_not_taken_for_damaged_utf8(tmp_path: Path) -> None:
+    path = write(tmp_path, "id,content\n1,状态\n2,完成\n3,通过".encode("gbk"))
+
+    assert [item.content for item in items(path, "csv")] == ["状态", "完成", "通过"]
+
+
 def test_the_option_overrides_the_guess(tmp_path: Path) -> None:
     path = write(tmp_path, "café".encode("cp1252"))
 

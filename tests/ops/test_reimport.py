@@ -358,6 +358,17 @@ def test_another_guess_of_the_encoding_rewrites_no_fact(memory: Memory, name: st
     assert find(memory, "The café opens at 9")
 
 
+def test_another_guess_of_the_encoding_is_noticed_in_an_edited_line(memory: Memory) -> None:
+    path = memory.path.parent / "n.txt"
+    path.write_text("The café opens at 9", encoding="cp1252")
+    memory.call(ImportFiles(paths=[str(path)], encoding="windows-1251"))
+    path.write_text("The café opens at 10", encoding="cp1252")
+
+    refused = memory.call(ImportFiles(paths=[str(path)]))
+
+    assert "it was read as cp1251 before" in refused.files[0].error
+
+
 def test_an_edit_in_a_guessed_encoding_replaces_its_fact(memory: Memory) -> None:
     path = memory.path.parent / "n.csv"
     for hour in (9, 10):

@@ -25,8 +25,6 @@ from cortex.ops.operation import Operation, Request, decode_custom, encode_custo
 from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, Permissions
 from cortex.settings.project_detection import check_name
 
-R = typing.TypeVar("R", bound=Struct)
-
 _preparing = forks.make_lock()
 
 
@@ -229,7 +227,7 @@ class PartialRead:
         self.is_open = False  # a background task that started in the block still sees this object
         PARTIAL_READ.reset(self._token)
 
-    def mark(self, request: Struct, response: R) -> R:
+    def mark[R: Struct](self, request: Struct, response: R) -> R:
         """Mark the response as incomplete if the server was left out."""
         if self.outage is None:
             return response

@@ -16,10 +16,19 @@ UTF8 = "utf-8"
 # The error handler for all decoding. An invalid byte becomes a lone surrogate, which `check_item` reports.
 MARK_BAD_BYTES = "cortex-mark-bad-bytes"
 # The encodings that can be guessed. chardet knows many rarer ones, which would win by chance on a short note.
+_LATIN_CODECS = ("cp1252", "cp1250", "cp1254", "cp1257", "iso8859-2", "iso8859-15", "mac-roman", "cp850")
+_EAST_ASIAN_CODECS = ("cp932", "euc_jp", "gb18030", "cp950", "cp949")
 LEGACY_CODECS = (
-    "cp1250", "cp1251", "cp1252", "cp1253", "cp1254", "cp1255", "cp1256", "cp1257", "iso8859-2", "iso8859-15",
-    "mac-roman", "cp850", "cp866", "cp874", "koi8-r", "cp932", "euc_jp", "gb18030", "cp950", "cp949",
-)  # fmt: skip
+    *_LATIN_CODECS,
+    *_EAST_ASIAN_CODECS,
+    "cp1251",
+    "cp1253",
+    "cp1255",
+    "cp1256",
+    "cp866",
+    "cp874",
+    "koi8-r",
+)
 
 _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
@@ -135,8 +144,10 @@ def guess_codec(sample: bytes) -> str:
     import chardet
 
     text = _RUN.sub(rb"\1", sample)
+    # A word in another alphabet has adjacent bytes above ASCII. chardet would read the Italian `è` as the Russian `и`.
+    candidates = LEGACY_CODECS if re.search(rb"[\x80-\xff]{2}", text) else _LATIN_CODECS + _EAST_ASIAN_CODECS
     guesses = chardet.detect_all(
-        text, ignore_threshold=True, max_bytes=_SAMPLE_BYTES, compat_names=False, include_encodings=LEGACY_CODECS
+        text, ignore_threshold=True, max_bytes=_SAMPLE_BYTES, compat_names=False, include_encodings=candidates
     )
     best = max(guesses, key=lambda guess: guess["confidence"] + _WINDOWS_1252_BONUS * (guess["encoding"] == "cp1252"))
     codec = best["encoding"] or UTF8
@@ -171,4 +182,4 @@ def _is_mostly_utf8(sample: bytes) -> bool:
     text = sample.decode(UTF8, "replace")
     is_valid = ["\ufffd" not in word for word in re.split(r"[ \n]", text) if not word.isascii()]
     non_ascii = sum(not char.isascii() for char in text)
-    return 3 * sum(is_valid) >= len(is_valid) or non_ascii > 3 * text.count("\ufffd")
+    return 2 * sum(is_valid) >= len(is_valid) or non_ascii > 3 * text.count("\ufffd")

@@ -154,7 +154,7 @@ def find_repository_root(folder: Path, *, home: Path) -> Path | None:
     of everything below it.
     """
     for place in _walk_upward(resolve_path(folder), resolve_path(home)):
-        if _is_folder(place / ".git") or _is_file(place / ".git"):
+        if (place / ".git").is_dir() or (place / ".git").is_file():
             return place
     return None
 
@@ -190,7 +190,7 @@ def list_worktrees(root: Path) -> list[Path]:
     first = [common] if common.name == ".git" else []
     pointers = sorted(common.glob("worktrees/*/gitdir"))
     others = [file.parent / (_read_text(file, GIT_POINTER_BYTES_MAX) or "").strip() for file in pointers]
-    return [tree for marker in (*first, *others) if (tree := resolve_path(marker.parent)) != root and _is_folder(tree)]
+    return [tree for marker in (*first, *others) if (tree := resolve_path(marker.parent)) != root and tree.is_dir()]
 
 
 def parse_remote_name(url: str, base: Path) -> str | None:
@@ -279,12 +279,12 @@ def _find_repository(folder: Path, home: Path) -> tuple[Path | None, Path | None
     """Return the root of the working tree and the git directory that its worktrees share. Either may be None."""
     for place in _walk_upward(folder, home):
         marker = place / ".git"
-        if _is_folder(marker):
+        if marker.is_dir():
             return place, _find_common_dir(marker)
-        if _is_file(marker):
+        if marker.is_file():
             git_dir = _follow_pointer(marker, "gitdir:")
             return place, None if git_dir is None else _find_common_dir(git_dir)
-        if _is_file(place / "HEAD") and _is_folder(place / "objects") and _is_folder(place / "refs"):
+        if (place / "HEAD").is_file() and (place / "objects").is_dir() and (place / "refs").is_dir():
             return place, _find_common_dir(place)  # inside a git directory or a bare repository
     return None, None
 
@@ -315,7 +315,7 @@ def _follow_pointer(file: Path, prefix: str) -> Path | None:
     if not target or not line.startswith(prefix):
         return None
     folder = resolve_path(file.parent / target)
-    return folder if _is_folder(folder) else None
+    return folder if folder.is_dir() else None
 
 
 def _name_after_remote(common: Path) -> str | None:
@@ -356,7 +356,7 @@ def _parse_value(raw: str) -> str:
 
 
 def _read_text(file: Path, max_bytes: int) -> str | None:
-    if not _is_file(file):  # a pipe or a device would block
+    if not file.is_file():  # a pipe or a device would block
         return None
     try:
         with file.open("rb") as stream:
@@ -371,17 +371,3 @@ def resolve_path(path: Path) -> Path:
         return resolve_spelling(path)
     except OSError, ValueError:  # a NUL in the path, or a deleted working directory
         return Path(os.sep) / path
-
-
-def _is_folder(path: Path) -> bool:
-    try:
-        return path.is_dir()
-    except OSError, ValueError:
-        return False
-
-
-def _is_file(path: Path) -> bool:
-    try:
-        return path.is_file()
-    except OSError, ValueError:
-        return False

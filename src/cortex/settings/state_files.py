@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from cortex.base.system.files import UNFINISHED
+from cortex.base.system.files import UNFINISHED, stat_or_none
 from cortex.errors import Unavailable
 from cortex.settings.table import Settings
 
@@ -432,7 +432,7 @@ def _walk_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
     if name.endswith((".lock", ".bak")) or UNFINISHED in path.name:
         return
     try:
-        if path.is_dir():
+        if stat_or_none(path) and path.is_dir():  # `is_dir` alone would take an inaccessible path for a missing one
             for child in sorted(path.iterdir()):
                 yield from _walk_files(f"{name}/{child.name}", child)
         elif path.is_file():

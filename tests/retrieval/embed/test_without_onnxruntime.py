@@ -33,7 +33,9 @@ class Environment:
             if not path.name.startswith("onnxruntime") and path.suffix != ".pth":
                 (self.packages / path.name).symlink_to(path)
 
-    def run_python(self, *words: str, stdin: str = "", models: Path = local_model.MODELS, fails: bool = False) -> str:
+    def run_python(
+        self, *words: str, stdin: str = "", models: Path = local_model.MODELS, fails: bool = False, python: str = ""
+    ) -> str:
         environ = {
             "PATH": os.environ["PATH"],
             "HOME": str(self._home),
@@ -42,7 +44,7 @@ class Environment:
             "CORTEX_EMBEDDER_TIMEOUT_MS": "60000",
             "HF_HUB_OFFLINE": "1",
         }
-        command = [self._home / "venv/bin/python", *words]
+        command = [python or self._home / "venv/bin/python", *words]
         done = subprocess.run(
             command, input=stdin, cwd=self._home, env=environ, capture_output=True, text=True, check=False
         )
@@ -93,6 +95,15 @@ def test_doctor_warns_once(environment: Environment, has_database: bool) -> None
     assert output.count(NOTICE) == 1
 
 
+def test_doctor_warns_while_clients_start_the_installation_without_the_model(environment: Environment) -> None:
+    environment.run("install", "--client", "codex", "--yes")
+    assert "another installation" not in environment.run("doctor")
+
+    output = environment.run_python("-m", "cortex", "doctor", python=sys.executable)
+
+    assert "WARN program: your clients start another installation of Cortex" in output
+
+
 def test_nothing_warns_if_the_embedder_is_turned_off(environment: Environment) -> None:
     environment.run("config", "set", "embedder.kind", "none")
     environment.run("store", FACT)
@@ -105,7 +116,7 @@ def test_nothing_warns_if_the_embedder_is_turned_off(environment: Environment) -
     [
         (
             "sys.version_info = (3, 15)",
-            "no build for Python 3.15: install Cortex again with `uv tool install --python 3.14",
+            "no build for Python 3.15: use an HTTP embedder, or remove this installation",
         ),
         (
             "sys.platform = 'darwin'; os.uname = lambda: os.uname_result(['x86_64'] * 5)",

@@ -86,7 +86,7 @@ class MirrorManifest:
         return {decode_key(target) for key in keys for (target,) in self.db.execute(sql, (key,))}
 
     def has_record(self, key: RecordKey, digest: bytes) -> bool:
-        return digest == query_value(self.db, "SELECT digest FROM record WHERE key = ?", (key.encode(),))
+        return bool(digest == query_value(self.db, "SELECT digest FROM record WHERE key = ?", (key.encode(),)))
 
     def has_unconfirmed(self, scope: str) -> bool:
         sql = "SELECT 1 FROM record INDEXED BY record_unconfirmed WHERE scope = ? AND digest IS NULL LIMIT 1"

@@ -4,6 +4,7 @@ import os
 from collections.abc import Generator, Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from stat import S_ISREG
 
 from cortex.backup.archive import read_chunks
 from cortex.base.system import files
@@ -21,10 +22,10 @@ class FolderStorage:
 
     def list_files(self) -> dict[str, int]:
         try:
-            entries = [(path.name, files.stat_or_none(path)) for path in self.path.iterdir() if path.is_file()]
+            entries = [(path.name, files.stat_or_none(path)) for path in self.path.iterdir()]
         except OSError as error:
             raise Unavailable(f"cannot read {self.path}: {error.strerror}", "mount or create the folder") from None
-        return {name: stat.st_size for name, stat in entries if stat is not None}
+        return {name: stat.st_size for name, stat in entries if stat is not None and S_ISREG(stat.st_mode)}
 
     def write(self, name: str, chunks: Iterable[bytes]) -> None:
         with files.create_file(self.path / name) as file:

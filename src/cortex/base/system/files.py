@@ -30,7 +30,7 @@ _NO_LINKS_ON_WINDOWS = (1, 50, 1314)
 def stat_or_none(path: Path) -> os.stat_result | None:
     """Return the status of `path`, or None if it is missing.
 
-    Raises Unavailable if the path is inaccessible (`Path.exists` raises PermissionError), and Invalid if it is
+    Raises Unavailable if the path is inaccessible (`Path.exists` returns False), and Invalid if it is
     malformed.
     """
     try:

@@ -2,6 +2,7 @@
 
 import os
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,13 +21,16 @@ def find_folder_user(folder: Path) -> FolderUser | None:
     """
     import psutil  # slow to import, and few jobs remove a folder
 
-    fields = ["name", "cwd", "exe"]
-    if sys.platform != "win32":  # Windows is slow to list open files, and refuses to delete them anyway
-        fields.append("open_files")
     psutil.process_iter.cache_clear()  # a cached process would report the program that it ran earlier
-    for process in psutil.process_iter(fields):
-        info = process.info
-        paths = [info["cwd"], info["exe"], *(file.path for file in info.get("open_files") or ())]
+    for process in psutil.process_iter(["name", "cwd", "exe"]):
+        paths = [process.info["cwd"], process.info["exe"]]
+        with suppress(psutil.Error, OSError):
+            if sys.platform == "linux":  # psutil would leave out open folders
+                for link in Path(f"/proc/{process.pid}/fd").iterdir():
+                    with suppress(FileNotFoundError):  # it was just closed
+                        paths.append(link.readlink())
+            elif sys.platform != "win32":  # Windows is slow to list open files, and refuses to delete them anyway
+                paths += (file.path for file in process.open_files())
         if process.pid != os.getpid() and any(path and Path(path).is_relative_to(folder) for path in paths):
-            return FolderUser(process.pid, info["name"] or "")
+            return FolderUser(process.pid, process.info["name"] or "")
     return None

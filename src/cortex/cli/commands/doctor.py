@@ -26,7 +26,8 @@ from cortex.errors import CortexError
 from cortex.importers.transcripts import reading
 from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.ingest.following.listing import diagnose_followed
-from cortex.integrations import clients, config_paths, find_installed, self_test
+from cortex.integrations import clients, config_paths, find_installed, launcher, self_test
+from cortex.integrations.find_installed import Found, InstalledEntry, TestableCommand
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.integrations.installation import MERGE_DRIVER, read_installed_state
 from cortex.learning.transcripts.finding import TranscriptSearch
@@ -315,7 +316,7 @@ def _check_switch() -> list[Check]:
     return []
 
 
-def _check_conversations(settings: Settings, entries: list[find_installed.InstalledEntry]) -> list[Check]:
+def _check_conversations(settings: Settings, entries: list[InstalledEntry]) -> list[Check]:
     """Offer --keep-conversations for hooks that save sessions without it. A plugin's hooks never have the option."""
     hooks = [entry for entry in entries if entry.kind == "hooks" and entry.host.name in ADAPTERS]
     installed = {entry.host.name for entry in hooks}
@@ -338,6 +339,17 @@ def _check_conversations(settings: Settings, entries: list[find_installed.Instal
     return [Check(name="conversations", ok=True, found=found, hint=hint)]
 
 
+def _check_programs(settings: Settings, installed: list[tuple[InstalledEntry, Found]]) -> list[Check]:
+    """Warn about clients that still start another installation, such as the one from before a change of Python."""
+    own = Path(launcher.find_command(settings.home)[0]).parent
+    commands = [command.words for _, command in installed if isinstance(command, TestableCommand)]
+    others = {words[0] for words in commands if "-m" in words and Path(words[0]).parent != own}
+    if not others:
+        return []
+    found = f"your clients start another installation of Cortex: {', '.join(sorted(others))}"
+    return [Check(name="program", ok=True, found=found, hint="run `cortex install` to use this one", warning=True)]
+
+
 def _check_clients(settings: Settings) -> list[Check]:
     installed = (
         []
@@ -347,6 +359,7 @@ def _check_clients(settings: Settings) -> list[Check]:
     checks = asyncio.run(self_test.check(installed))
     if not installed and settings.url is None and not is_new_memory(settings):
         checks.append(Check(name="clients", ok=True, found="none was connected with `cortex install`", hint=""))
+    checks += _check_programs(settings, installed)
     checks += _check_conversations(settings, [entry for entry, _ in installed])
     if (settings.home / PAUSE_FILE).exists():
         hint = "run `cortex resume` to turn them on again"

@@ -87,10 +87,6 @@ _WORKAROUNDS: dict[str, tuple[_Workaround, ...]] = {
         # A constructor may run statements before it calls another.
         _Workaround(rb";\s*(super|this)\(", _make_identifier),
     ),
-    "csharp": (
-        _Workaround(rb"\b(async)(?=\s*(?:[,)?;=:.&|]|!=))", _make_identifier),
-        _Workaround(rb"(?:[=(,;{}]|return)\s*(\*)\("),
-    ),
     "rust": (
         _Workaround(rb"\b(safe) (?:fn|static)\b|\b(async) Fn|(~const|\[const\]) |\bimpl(?:<[^{\n]*>)? (const) "),
         _Workaround(rb"\b(try|str|bool|char|[uif](?:8|16|32|64|128|size))!(?=[(\[{])", _make_identifier),
@@ -102,8 +98,7 @@ _WORKAROUNDS: dict[str, tuple[_Workaround, ...]] = {
         _Workaround(rb"\$( +)(?=\w)", _make_identifier),
     ),
     "php": (
-        _Workaround(rb"\b(?:public|protected|private) ((?:public|protected|private)\(set\))"),
-        _Workaround(rb"\b(?:public|protected|private)(\(set\))|[(,]\s*(final) |(\(void\))"),
+        _Workaround(rb"(\(void\))"),
         _Workaround(rb"(<\?)xml "),
     ),
     "python": (

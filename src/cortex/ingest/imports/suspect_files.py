@@ -125,9 +125,9 @@ def _find_added_cells(row: Item) -> str:
 
 
 def refuse_changed_guess(name: str, codec: str, new: list[NewEntry], old: list[OldEntry]) -> None:
-    """Raise Conflict if a stored line has the bytes of a new one, but was read in another encoding than `codec`."""
-    stored = _collect_non_ascii_lines(old)
-    current = _collect_non_ascii_lines(new)
+    """Raise Conflict if a stored word has the bytes of a new one, but was read in another encoding than `codec`."""
+    stored = _collect_non_ascii_words(old)
+    current = _collect_non_ascii_words(new)
     added = "\n".join(current - stored).encode(codec, "replace")
     removed = stored - current
     for earlier in (decoding.UTF8, *decoding.LEGACY_CODECS):
@@ -138,10 +138,10 @@ def refuse_changed_guess(name: str, codec: str, new: list[NewEntry], old: list[O
             )
 
 
-def _collect_non_ascii_lines(entries: Iterable[NewEntry | OldEntry]) -> set[str]:
+def _collect_non_ascii_words(entries: Iterable[NewEntry | OldEntry]) -> set[str]:
     # The content begins with a label, which comes either from the file's headings or from its name.
     texts = (text for entry in entries for text in (entry.part.content, entry.body))
-    return {line for text in texts for line in text.split("\n") if not line.isascii()}
+    return {word for text in texts for word in re.split("[ \n]", text) if not word.isascii()}
 
 
 def count_unrelated(pairs: Pairs, unchanged: int) -> int:

@@ -173,11 +173,11 @@ def is_bulk_entry(tx: Tx, log: int, idx: int) -> bool:
         " AND e.idx < t.batch + t.batch_n AND e.idx <> t.idx WHERE t.log = ? AND t.idx = ?"
         f" AND (e.kind IN ('fact', 'retract') OR {_IS_IMPORT})"
     )
-    return query_value(tx, query, (log, idx)) == 1
+    return bool(query_value(tx, query, (log, idx)) == 1)
 
 
 def is_import_entry(tx: Tx, log: int, idx: int) -> bool:
-    return query_value(tx, build_is_import_sql("?", "?"), (log, idx)) == 1
+    return bool(query_value(tx, build_is_import_sql("?", "?"), (log, idx)) == 1)
 
 
 def build_is_import_sql(log: str, idx: str) -> str:

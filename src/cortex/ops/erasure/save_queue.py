@@ -19,7 +19,8 @@ _JSON_ESCAPES = re.compile(r'(?:\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})+')
 
 def list_entries(settings: Settings) -> list[Path]:
     row = next(row for row in state_files.STATE_FILES if row.name == "save queue")
-    return [path for folder in state_files.list_paths(settings, row) for path in folder.rglob("*") if path.is_file()]
+    # An inaccessible entry is no folder, and so is reported as one that may still have the text.
+    return [path for folder in state_files.list_paths(settings, row) for path in folder.rglob("*") if not path.is_dir()]
 
 
 def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:

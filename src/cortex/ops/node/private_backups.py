@@ -79,7 +79,7 @@ def create_container() -> Tx:
 
 
 def is_private_only(tx: Tx) -> bool:
-    return query_value(tx, "PRAGMA application_id") == _CONTAINER_ID
+    return bool(query_value(tx, "PRAGMA application_id") == _CONTAINER_ID)
 
 
 def unpack_private_file(tx: Tx, path: Path) -> Path | None:

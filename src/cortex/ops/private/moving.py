@@ -80,7 +80,7 @@ def _is_next(tx: Tx, step: _Step) -> bool:
     if step.revision is not None and step.number == 1:
         return query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (step.fact_id,)) is None
     current = query_value(tx, "SELECT number FROM revision WHERE fact_id = ? AND retired_at IS NULL", (step.fact_id,))
-    return current == step.number - 1
+    return bool(current == step.number - 1)
 
 
 class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copied_facts_erased"):

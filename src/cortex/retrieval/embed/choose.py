@@ -84,8 +84,9 @@ def explain_missing_runtime() -> str | None:
         fault = "has no build for Intel Macs: use an HTTP embedder, such as Ollama"
     elif sys.version_info[:2] > _RUNTIME_PYTHON:
         fault = (
-            f"has no build for Python {sys.version_info[0]}.{sys.version_info[1]}: install Cortex again with "
-            "`uv tool install --python 3.14 SOURCE`, or use an HTTP embedder"
+            f"has no build for Python {sys.version_info[0]}.{sys.version_info[1]}: use an HTTP embedder, or remove "
+            "this installation, run `uv tool install --python 3.14 .` in Cortex's source folder, and then "
+            "`cortex model pull` and `cortex install`"
         )
     else:
         fault = "is not installed: run `pip install onnxruntime` in Cortex's environment, or use an HTTP embedder"

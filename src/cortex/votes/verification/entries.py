@@ -149,7 +149,7 @@ def _check_chunk(tx: Tx, walk: _Walk, rows: tuple[Row, ...], checker: checkpoint
     _add_to_tree(walk, rows, hashes, checker)
 
 
-def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
+def _hash_rows(rows: tuple[Row, ...], origin: str) -> list[bytes] | None:
     """Hash each row. Return None if a row cannot be encoded, or if its two weight columns disagree.
 
     This is the hot loop of the pass, so it inlines `logs.encode_row` for votes.
@@ -179,7 +179,7 @@ def _hash_rows(rows: list[Row], origin: str) -> list[bytes] | None:
     return hashes
 
 
-def _is_chunk_valid(walk: _Walk, rows: list[Row], hashes: list[bytes]) -> bool:
+def _is_chunk_valid(walk: _Walk, rows: tuple[Row, ...], hashes: list[bytes]) -> bool:
     """Check whether a chunk matches its hashes, links to the previous entry, and has valid times and no gaps."""
     columns = list(zip(*rows, strict=True))
     times = columns[13]
@@ -268,7 +268,7 @@ def _find_vkey_at(walk: _Walk, size: int) -> str | None:
     return next((vkey for since, vkey in reversed(walk.vkeys) if since <= size), None)
 
 
-def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) -> None:
+def _check_batches(tx: Tx, walk: _Walk, rows: tuple[Row, ...], hashes: list[bytes]) -> None:
     batch = walk.batch
     before = len(batch)
     batch += [(row[0], hashed, row[13]) for row, hashed in zip(rows, hashes, strict=True) if row[1] == "vote"]
@@ -289,7 +289,9 @@ def _check_batches(tx: Tx, walk: _Walk, rows: list[Row], hashes: list[bytes]) ->
     walk.batch = batch[complete:]
 
 
-def _add_to_tree(walk: _Walk, rows: list[Row], hashes: list[bytes], checker: checkpoints.CheckpointChecker) -> None:
+def _add_to_tree(
+    walk: _Walk, rows: tuple[Row, ...], hashes: list[bytes], checker: checkpoints.CheckpointChecker
+) -> None:
     """Add a chunk's leaves to the tree. At each size with an expected root, compare the roots."""
     at = 0
     while at < len(hashes):
