@@ -38,9 +38,6 @@ if TYPE_CHECKING:
     from cortex.ops.cluster.membership import MembershipCommands
     from cortex.retrieval.embed.embedder import Embedder
 
-# SQLite's page cache for each connection on a small device.
-SMALL_PAGES_KIB = 1_000
-
 
 # Without a handler, Python would print log records to standard error, mixed with the command's own messages.
 logging.getLogger("cortex").addHandler(logging.NullHandler())
@@ -153,7 +150,7 @@ def _open_database(settings: Settings, *, create: bool, is_small: bool = False) 
         readers=settings.readers,
         batch_ops=settings.batch_size,
         busy_timeout_ms=settings.busy_timeout_ms,
-        pages_kib=SMALL_PAGES_KIB if is_small or settings.edge_mode == "on" else limits.PAGES_KIB,
+        pages_kib=limits.SMALL_PAGES_KIB if is_small or settings.edge_mode == "on" else limits.PAGES_KIB,
     )
     if settings.is_private_file and database.writable and not database.try_read_now(IS_PRIVATE.exists):
         private_record.mark_private(settings.db, settings.busy_timeout_ms)

@@ -199,6 +199,8 @@ HTTP_BACKLOG = 1_024
 
 # SQLite's cache for each connection.
 PAGES_KIB = 16_000
+# The same on a small device.
+SMALL_PAGES_KIB = 1_000
 
 # API keys.
 KEY_USED_SECONDS = 60

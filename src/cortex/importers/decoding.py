@@ -18,17 +18,8 @@ MARK_BAD_BYTES = "cortex-mark-bad-bytes"
 # The encodings that can be guessed. chardet knows many rarer ones, which would win by chance on a short note.
 _LATIN_CODECS = ("cp1252", "cp1250", "cp1254", "cp1257", "iso8859-2", "iso8859-15", "mac-roman", "cp850")
 _EAST_ASIAN_CODECS = ("cp932", "euc_jp", "gb18030", "cp950", "cp949")
-LEGACY_CODECS = (
-    *_LATIN_CODECS,
-    *_EAST_ASIAN_CODECS,
-    "cp1251",
-    "cp1253",
-    "cp1255",
-    "cp1256",
-    "cp866",
-    "cp874",
-    "koi8-r",
-)
+_OTHER_ALPHABET_CODECS = ("cp1251", "cp1253", "cp1255", "cp1256", "cp866", "cp874", "koi8-r")
+LEGACY_CODECS = _LATIN_CODECS + _EAST_ASIAN_CODECS + _OTHER_ALPHABET_CODECS
 
 _CHUNK_BYTES = 1 << 20
 _SAMPLE_BYTES = 8 << 10
@@ -180,6 +171,7 @@ def _is_utf8(path: Path) -> bool:
 def _is_mostly_utf8(sample: bytes) -> bool:
     """Check whether more of the non-ASCII words or characters are valid UTF-8 than other encodings yield by chance."""
     text = sample.decode(UTF8, "replace")
-    is_valid = ["\ufffd" not in word for word in re.split(r"[ \n]", text) if not word.isascii()]
+    # Chinese in GBK often passes as UTF-8, but then has combining accents.
+    is_valid = [not re.search("[\ufffd\u0300-\u036f]", word) for word in re.split(r"[ \n]", text) if not word.isascii()]
     non_ascii = sum(not char.isascii() for char in text)
-    return 2 * sum(is_valid) >= len(is_valid) or non_ascii > 3 * text.count("\ufffd")
+    return 3 * sum(is_valid) >= len(is_valid) or non_ascii > 3 * text.count("\ufffd")

@@ -71,9 +71,10 @@ async def find_restore_error(settings: Settings, progress: Progress, *, with_pri
 async def _verify_database(settings: Settings, progress: Progress) -> Verification:
     """Verify a large database in a worker process, so that it does not delay a server's requests."""
     task = build_task(settings)
+    pages_kib = limits.SMALL_PAGES_KIB if settings.edge_mode == "on" else limits.PAGES_KIB
 
     def verify_if_small() -> Verification | None:
-        with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms, pages_kib=pages_kib)) as tx:
             tx.execute("BEGIN")
             # An edge device does not have enough RAM for a second process.
             if settings.edge_mode != "on" and _count_entries(tx) > limits.VERIFY_INLINE_LEAVES:
