@@ -35,7 +35,7 @@ from cortex.retrieval.embed import model_files
 ROOT = Path(__file__).resolve().parents[2]
 PROBE = Path(__file__).with_name("compare_probe.py")
 FACTS = 300
-TURNS = 2
+TURNS = 5
 SESSIONS = 5
 EARLIER_SEARCHES = 8
 # Ten hits come close to the token limit of an MCP result, and random ids would decide whether it is truncated.
