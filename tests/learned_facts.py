@@ -20,10 +20,8 @@ from cortex.memory.state_records import (
     USER_REPEATS,
     Assessment,
     FactOrigin,
-    K,
     KeyedRecords,
     UserRepeat,
-    V,
 )
 from nodes import Node
 
@@ -37,7 +35,7 @@ class LearnedMemory:
     home: Path
     variables: dict[str, str]
 
-    def write(self, kind: KeyedRecords[K, V], key: K, record: V) -> None:
+    def write[K, V](self, kind: KeyedRecords[K, V], key: K, record: V) -> None:
         with closing(apsw.Connection(self.memory.status().private_path)) as tx:
             tx.set_busy_timeout(10_000)
             with tx:

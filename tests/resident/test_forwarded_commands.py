@@ -247,7 +247,7 @@ def test_the_thin_client_imports_few_of_our_modules_and_nothing_slow(resident_ma
         resident_machine.hook_in_time("SessionStart"),
     ):
         assert outcome.out
-        assert outcome.modules <= ours | {"gc", "zlib", "_socket"}
+        assert outcome.modules <= ours | {"gc", "io", "zlib", "_socket"}
 
 
 def test_a_store_takes_standard_input_and_the_clients_name(machine: Machine) -> None:

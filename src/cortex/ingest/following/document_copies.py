@@ -106,7 +106,7 @@ def _read_database(access: MemoryAccess, project: str, names: Iterable[str], *, 
         origins = msgspec.json.encode([log.origin for log in logs]).decode()
         ids = [str(row[0]) for name in names for row in tx.execute(_OWN_SECTIONS, (project, name, private, origins))]
         facts = [fact for fact_id in set(ids) for fact in lookup.read_history(tx, fact_id)]
-        revisions = msgspec.convert(facts, list[SectionRevision], from_attributes=True)
+        revisions = msgspec.convert([structs.asdict(fact) for fact in facts], list[SectionRevision])
         return [structs.replace(one, is_ended_by_user=_is_ended_by_user(tx, one)) for one in revisions]
 
 
