@@ -91,10 +91,12 @@ def plan_commands(files: ProjectFiles, tests: Sequence[SelectedTest]) -> Iterato
         launcher = [] if run.runner in ("node", "bun") else _choose_launcher(files, folder, run.runner)
         names = list_files(members, folder)
         if run.runner in ("node", "tsx"):
-            # Node.js 21 and later read the arguments of `--test` as patterns. A file also runs its tests as a script.
-            for name in filter(_GLOB_CHARACTER.search, names):
+            # `--test` reads its arguments as patterns, and passes `./-a.js` on as the option `-a.js`. A file also runs
+            # its tests as a script.
+            scripts = [name for name in names if _GLOB_CHARACTER.search(name) or name.startswith("./-")]
+            for name in scripts:
                 yield RunnerCommand(folder, [*launcher, run.runner, *run.options, name], run.environment)
-            if not (names := [name for name in names if not _GLOB_CHARACTER.search(name)]):
+            if not (names := [name for name in names if name not in scripts]):
                 continue
         words = [*launcher, *_WORDS[run.runner], *run.options, *_select_files(run, names)]
         yield RunnerCommand(folder, words, run.environment, _describe_limits(suite, names))
