@@ -152,7 +152,6 @@ ON_THIS_MACHINE = """
     install --client cursor --yes
     uninstall --client cursor
     pause --undo
-    stop --list
     copy-users copy.db
     mirror sync
     mirror follow
@@ -200,6 +199,7 @@ CHANGES_CODE = """
 """
 # These are queries of code, or use no memory.
 QUIET_ON_THIS_MACHINE = """
+    stop --list
     code search pay
     code similar pay
     code embed
