@@ -272,7 +272,8 @@ def test_quote_is_removed_after_a_colleague_forgets_the_fact(world):
     assert find_files(world)
     world.colleague.forget(share(world, learn(world)))
     sync(world)
-    world.run_hook("SessionEnd", last_assistant_message="Done.", transcript_path=str(next(world.home.rglob("*.jsonl"))))
+    transcript = next(path for path in world.home.rglob("*.jsonl") if ".cortex" not in path.parts)
+    world.run_hook("SessionEnd", last_assistant_message="Done.", transcript_path=str(transcript))
 
     assert find_files(world) == []
     assert learn(world) is None
