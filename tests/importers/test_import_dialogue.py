@@ -76,7 +76,10 @@ def test_text_before_the_first_speaker_is_skipped(tmp_path: Path) -> None:
 
 
 def test_a_turn_that_is_skipped_keeps_its_number(tmp_path: Path) -> None:
-    path = write(tmp_path, b"Ann: one\nBob:\nCid: caf\xc3\xa9 \xff\nDan: " + b"long\n" * limits.CONTENT_BYTES_MAX + b"Eve: five\n")
+    path = write(
+        tmp_path,
+        b"Ann: one\nBob:\nCid: caf\xc3\xa9 \xff\nDan: " + b"long\n" * limits.CONTENT_BYTES_MAX + b"Eve: five\n",
+    )
 
     first, *skipped, last = read(path, "dialogue")
 

@@ -159,12 +159,15 @@ def _find_page_charset(head: bytes) -> str | None:
 
 
 def _is_utf8(path: Path) -> bool:
+    """Check whether a file is UTF-8, even if it is cut off inside its last character."""
     try:
         with path.open(encoding=UTF8, newline="") as file:
             while file.read(_CHUNK_BYTES):
                 pass
-    except UnicodeDecodeError:
-        return False
+    except UnicodeDecodeError as error:
+        # One last byte from 0xE0 on is more likely a letter of Windows-1252, such as `é`. But 0xE2 begins `’` and `—`.
+        rest = error.object[error.start :]
+        return error.reason == "unexpected end of data" and (len(rest) > 1 or rest[0] < 0xE0 or rest[0] == 0xE2)
     return True
 
 
