@@ -587,7 +587,7 @@ def test_graph_is_built_in_the_background_after_embedding(memory_factory: Memory
 
 
 READS = """
-import asyncio, os, sys
+import asyncio, os, sys, urllib.request
 from pathlib import Path
 sys.path.insert(0, sys.argv[2])
 from cortex.retrieval.embed.stub import WordEmbedder

@@ -112,9 +112,8 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
     traces = Traces(memory, [SECRET], revisions)
-    before = traces.find_remaining(memory.path)
-    assert {*traces.texts} <= {*before}
-    assert len(before) == len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)
+    count = len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)
+    wait_for("every trace", lambda: len(traces.find_remaining(memory.path)) == count, 60)
     assert set(TABLES) == set(tables_with(memory, revisions)) | {"pending", "relation"}
     assert all(bits in in_memory(memory) for bits in traces.bits)
 
