@@ -104,6 +104,7 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
         f"Ask Anna about {SECRET}.py and {SECRET} of Acme Corp", thread="talk", seq=11, tags=[SECRET]
     ).id
     memory.store("after", thread="talk", seq=12)
+    embed(memory)  # the last vectors stay outside the segments, so later ones must follow
     say(memory, *(f"another turn {n}" for n in range(6)))
     assert embed(memory).pending == 0
     read = memory.app.context.database.read
@@ -112,8 +113,9 @@ def test_forgotten_turn_leaves_no_text_or_vector_on_disk_or_in_memory(memory: Me
     memory.call(SearchFacts(query=f"{SECRET} Acme"))
     revisions = revisions_of(memory, gone)
     traces = Traces(memory, [SECRET], revisions)
-    count = len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)
-    wait_for("every trace", lambda: len(traces.find_remaining(memory.path)) == count, 60)
+    before = traces.find_remaining(memory.path)
+    assert {*traces.texts} <= {*before}
+    assert len(before) == len(traces.texts) + 2 * len(traces.codes) + 2 * len(traces.bits)
     assert set(TABLES) == set(tables_with(memory, revisions)) | {"pending", "relation"}
     assert all(bits in in_memory(memory) for bits in traces.bits)
 
