@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from cortex.base import limits
+from cortex.base import limits, urls
 from cortex.base.system import http_post
 from cortex.base.system.http_post import HttpFailure, HttpReply
 
@@ -229,4 +229,4 @@ def test_missing_or_non_http_server_is_unreachable() -> None:
     ],
 )  # fmt: skip
 def test_only_http_urls_without_a_password_are_accepted(url: str, host: str | None) -> None:
-    assert host == http_post.parse_host(url)
+    assert host == urls.parse_host(url)

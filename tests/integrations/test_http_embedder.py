@@ -11,8 +11,7 @@ import pytest
 from homes import Home
 from tests.cli.argv import drive
 
-from cortex.base import limits
-from cortex.base.system import http_post
+from cortex.base import limits, urls
 from cortex.integrations.hooks import recall_by_endpoint
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedding_server import Server
@@ -53,7 +52,7 @@ def provider(home: Home, server: Server) -> Server:
 @pytest.fixture
 def remote(provider: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
     """The mock, taken for a server on another machine."""
-    monkeypatch.setattr(http_post, "is_loopback_url", lambda url: False)
+    monkeypatch.setattr(urls, "is_loopback_url", lambda url: False)
     return provider
 
 

@@ -11,8 +11,7 @@ from tests.learning import test_runs
 from tests.learning.mock_model import CutOff, RawResponse, serve_replies
 from tests.learning.scripted_model import propose, write_reply
 
-from cortex.base import token_count
-from cortex.base.system import http_post
+from cortex.base import token_count, urls
 from cortex.learning import prompts
 from cortex.learning.model import UserTurn
 from cortex.learning.quotes import find_quote
@@ -225,7 +224,7 @@ def test_sessions_never_bypass_a_proxy(project, provider, monkeypatch, variable,
     project.say(STEPS[0])
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
-    monkeypatch.setattr(http_post, "is_loopback_url", lambda _: False)
+    monkeypatch.setattr(urls, "is_loopback_url", lambda _: False)
     with serve_replies(answer) as proxy:
         monkeypatch.setenv(variable, proxy.origin.replace("http://", scheme))
 

@@ -21,8 +21,8 @@ from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_loopback_url
 from cortex.base.system.invocation import report_target
+from cortex.base.urls import is_loopback_url
 from cortex.base.user_projects import is_user_project
 from cortex.client import headers, retries
 from cortex.client.certificates import load_ssl_context

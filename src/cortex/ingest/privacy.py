@@ -6,13 +6,12 @@
 """
 
 import os
-import re
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from msgspec import structs
 
-from cortex.base import fences
+from cortex.base.sensitive import private_tags
 from cortex.importers import discovery
 from cortex.importers.discovery import Discovered, GitFiles
 from cortex.importers.following import checkouts
@@ -28,13 +27,6 @@ GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check t
 
 # Windows limits the length of a command line.
 _PATHS_PER_CALL = 100
-_TAG = re.compile(r"<(?=\s*/?\s*private\b)", re.IGNORECASE)
-_CODE_SPAN = re.compile(r"`[^`\n]+`")
-_CODE = re.compile(f"{fences.BLOCK}|{_CODE_SPAN.pattern}")
-# A type such as `Key<Private>`, a placeholder such as `<private key>`, or a comparison.
-_LOOKALIKE = re.compile(r"(?<=\w)<(?=Private\b)|<(?=(?i:private(?: [\w-]+){1,4}>|\s+private\b(?!\s*>)))")
-# Stands for a `<` that opens no tag. Unicode reserves this character for such internal use.
-_MASK = "\ufdd0"
 
 
 def discover_files(naming: NamingContext, git_files: GitFiles | None) -> tuple[list[Discovered], list[SkippedFile]]:
@@ -98,27 +90,10 @@ def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
 
 def remove_marked_text(text: str, gap: str = "") -> str:
     """Return a document without its `<private>` parts. A tag without its partner hides everything on that side."""
-    if _TAG.search(text) is None:
+    if not private_tags.may_have_tag(text):
         return text
-    return private_text.split_private(_mask_mentions(text), gap)[0].replace(_MASK, "<")
+    return private_text.split_private(private_tags.mask_mentions(text), gap)[0].replace(private_tags.MASK, "<")
 
 
 def has_unmatched_tag(text: str) -> bool:
-    return private_text.has_unmatched_tag(_mask_mentions(text))
-
-
-def _mask_mentions(text: str) -> str:
-    """Disguise what only looks like a tag. In code, a tag counts only if its partner is in the same span or block."""
-
-    def mask_code(code: re.Match[str]) -> str:
-        inner = _mask_lookalikes(code[0])
-        has_pairs = "/private" in inner.lower() and not private_text.has_unmatched_tag(inner)
-        return inner if has_pairs else _TAG.sub(_MASK, inner)
-
-    # After a malformed block, prose can look like code, and its tags must still count.
-    end = fences.find_malformed_block(text)
-    return _mask_lookalikes(_CODE.sub(mask_code, text[:end]) + _CODE_SPAN.sub(mask_code, text[end:]))
-
-
-def _mask_lookalikes(text: str) -> str:
-    return _LOOKALIKE.sub(_MASK, text) if private_text.has_unmatched_tag(text) else text
+    return private_tags.has_unmatched_tag(private_tags.mask_mentions(text))

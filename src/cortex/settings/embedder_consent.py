@@ -15,9 +15,9 @@ def lacks_hook_consent(settings: Settings) -> bool:
     """
     if settings.embedder_kind != "http" or settings.embedder_url is None:
         return False
-    from cortex.base.system import http_post  # too slow to import for hooks that send nothing
+    from cortex.base import urls  # too slow to import for hooks that send nothing
 
-    if http_post.is_loopback_url(settings.embedder_url):
+    if urls.is_loopback_url(settings.embedder_url):
         return False
     path = settings.home / CONFIG_FILE
     try:

@@ -29,7 +29,7 @@ class _Envelope(Struct):
 
 
 class ProviderClient:
-    """Posts JSON to a URL that has passed `http_post.parse_host`. Threads may share a client.
+    """Posts JSON to a URL that has passed `urls.parse_host`. Threads may share a client.
 
     The fields in `optional` are added to every request, until the provider rejects a parameter.
     """

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 import httpx2
 
+from cortex.base import urls
 from cortex.base.system import http_post
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.http_post import HttpFailure, HttpReply
@@ -39,7 +40,7 @@ async def _send(
     url: str, body: bytes, headers: Mapping[str, str], max_bytes: int, seconds: float
 ) -> HttpReply | HttpFailure:
     tls = ssl.create_default_context() if url.startswith("https:") else None
-    use_proxy = not http_post.is_loopback_url(url)
+    use_proxy = not urls.is_loopback_url(url)
     # The size limit could not stop a compressed response in time.
     headers = {"Content-Type": http_post.JSON, "Accept-Encoding": "identity", **headers}
     try:

@@ -5,7 +5,6 @@ Hooks and other synchronous code use this module, because httpx2 (see `http_clie
 
 import functools
 import http.client
-import ipaddress
 import re
 import socket
 import ssl
@@ -18,11 +17,11 @@ from datetime import UTC
 from email.utils import parsedate_to_datetime
 from typing import Any, Literal
 from urllib.error import URLError
-from urllib.parse import urlsplit
 
 from msgspec import Struct
 
 from cortex.base import limits
+from cortex.base.urls import is_loopback_url, parse_host
 from cortex.base.version import __version__
 
 # The maximum number of concurrent requests in one process.
@@ -31,7 +30,6 @@ POSTS_MAX = 64
 TEXT = "text/plain; charset=utf-8"
 JSON = "application/json"
 
-_VISIBLE = re.compile(r"[!-~]+")
 _SECONDS = re.compile(r"[0-9]+(\.[0-9]+)?")
 _PART_BYTES = 1 << 16
 _DROPS = (ConnectionResetError, ConnectionAbortedError, BrokenPipeError, ssl.SSLEOFError, http.client.IncompleteRead)
@@ -60,20 +58,6 @@ class HttpFailure(Struct, frozen=True):
     why: str = ""
     # Whether the server accepted the connection, and ended it before its response was complete.
     was_dropped: bool = False
-
-
-def parse_host(url: str) -> str | None:
-    """Return a URL's host and port for display, or None if the URL is invalid or contains credentials."""
-    try:
-        parts = urlsplit(url)
-        host = parts.hostname
-        port = parts.port
-    except ValueError:
-        return None
-    is_printable = _VISIBLE.fullmatch(url) is not None and len(url) <= limits.ENDPOINT_URL_CHARS_MAX
-    if not host or port == 0 or parts.scheme not in {"http", "https"} or "@" in parts.netloc or not is_printable:
-        return None
-    return f"{host}:{port}" if port else host
 
 
 def post(
@@ -241,12 +225,3 @@ def _load_default_tls_context() -> ssl.SSLContext:
     context = ssl.create_default_context()
     context.set_alpn_protocols(["http/1.1"])
     return context
-
-
-def is_loopback_url(url: str) -> bool:
-    """Check whether a URL points to this machine. Such requests bypass proxies."""
-    host = urlsplit(url).hostname or ""
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost" or host.endswith(".localhost")

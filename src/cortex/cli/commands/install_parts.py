@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from cortex.base.system.http_post import is_loopback_url
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.urls import is_loopback_url
 from cortex.cli.commands.install_plan import Plan, can_allow_tools, can_keep_conversations, keeps_outcomes_private
 from cortex.errors import Unavailable
 from cortex.integrations import file_backup

@@ -11,7 +11,8 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import TEXT, is_loopback_url
+from cortex.base.system.http_post import TEXT
+from cortex.base.urls import is_loopback_url
 from cortex.client.certificates import load_ssl_context
 from cortex.client.connecting.checks import open_sign_in
 from cortex.client.sign_in import CLIENT_ID, OAUTH_REQUEST_SECONDS, OAUTH_RESPONSE_BYTES_MAX

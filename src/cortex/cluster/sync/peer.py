@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from cortex.base import limits, metrics
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_loopback_url
+from cortex.base.urls import is_loopback_url
 from cortex.base.version import __version__
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Invalid, TooLarge, Unavailable

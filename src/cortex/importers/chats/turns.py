@@ -7,9 +7,9 @@ from typing import Any
 import msgspec
 
 from cortex.base import limits
+from cortex.base.sensitive import private_tags
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Skip, check_text_item, sanitize_label
-from cortex.importers.transcripts import private_text
 
 OTHER_BRANCH = "the message was replaced by an edit, a regenerated reply or a rewind"
 TOOL_USE = "a tool call, a tool's result or the model's reasoning"
@@ -88,7 +88,7 @@ def strip_citations(text: str) -> str:
 
 def report_private(where: str, prompt: str) -> Skip:
     """Report the private part of a prompt. With an unmatched tag, it may include words that the user wanted to keep."""
-    if private_text.has_unmatched_tag(prompt):
+    if private_tags.has_unmatched_tag(prompt):
         return Skip(where, "a <private> tag has no matching tag, so the text on that side of it is left out")
     return Skip(where, PRIVATE, loss=False)
 

@@ -3,9 +3,9 @@
 import re
 import zlib
 from collections.abc import Iterable
-from itertools import accumulate
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sensitive.private_tags import list_tags
 from cortex.base.sentences import split_sentences
 from cortex.retrieval.index import full_text
 
@@ -32,17 +32,6 @@ _WRAPPER = compile_lazily(
 )
 _SLASH_COMMAND = compile_lazily(r"\A[/$][a-z][\w:-]*(?: +--?[\w-]+)*(?:\s+|\Z)")
 
-# Matches the tag with or without attributes, even if its closing `>` is missing. It does not match other elements or
-# placeholders that begin with the word, such as <private-key>, <private@example.org> or <private/config.h>.
-_TAG = compile_lazily(r"<\s*(/?)\s*private\b(?![-.:@/]\w)(?:([^<>\n]{0,200})>)?", re.IGNORECASE)
-# Text that is not an opening tag unless a closing tag follows: a placeholder such as <private IP>, a comparison such as
-# `a < private`, and the tag's name in code quotes.
-_LOOKALIKE = compile_lazily(
-    r"<private(?: [a-z0-9-]{1,20}){0,2} (?:key|ip|address|host|hostname|url|uri|endpoint|token|id|name|path|file|dir"
-    r"|folder|repo|repository|registry|subnet|network|port|email|bucket|domain|channel|here)s?>"
-    r"|<\s+private\b(?!\s*>)|(?<=`)<private>`",
-    re.IGNORECASE,
-)
 _WORD = compile_lazily(r"[^\W_]{2,}")
 # A private word of at least this length also matches inside a longer word, such as a file name.
 _WITHIN_CHARS = 4
@@ -82,18 +71,6 @@ def strip_wrappers(prompt: str) -> str:
     return _SLASH_COMMAND().sub("", typed)
 
 
-def _list_tags(text: str) -> list[re.Match[str]]:
-    tags = list(_TAG().finditer(text))
-    last_closing = max((tag.start() for tag in tags if tag[1]), default=-1)
-    return [tag for tag in tags if tag.start() <= last_closing or not _LOOKALIKE().match(text, tag.start())]
-
-
-def has_unmatched_tag(text: str) -> bool:
-    """Check whether `split_private` had to guess where a private part begins or ends."""
-    depths = [0, *accumulate(-1 if tag[1] else 1 for tag in _list_tags(text))]
-    return depths[-1] != 0 or min(depths) < 0
-
-
 def split_private(text: str, gap: str = " ") -> tuple[str, str]:
     """Return the prompt with `gap` in place of its private parts, and the private text.
 
@@ -101,7 +78,7 @@ def split_private(text: str, gap: str = " ") -> tuple[str, str]:
     """
     parts: tuple[list[str], list[str]] = ([], [])
     depth = start = 0
-    for tag in _list_tags(text):
+    for tag in list_tags(text):
         parts[depth > 0].append(text[start : tag.start()])
         parts[1].append(tag[2] or "")  # what looks like attributes may be private text that ends in ">"
         start = tag.end()

@@ -8,7 +8,7 @@ import time
 import msgspec
 from msgspec import structs
 
-from cortex.base import limits
+from cortex.base import limits, urls
 from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.base.system import http_post
 from cortex.client import headers
@@ -209,7 +209,7 @@ def _describe_hook(project: str) -> dict[str, str]:
 def _read_response[T](
     settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure, kind: type[T]
 ) -> T:
-    host = str(http_post.parse_host(url))
+    host = str(urls.parse_host(url))
     hint = "check the network and that the server is running"
     if isinstance(response, http_post.HttpFailure):
         if response.kind == "slow":

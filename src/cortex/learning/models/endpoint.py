@@ -7,10 +7,10 @@ import msgspec
 from anyio import CapacityLimiter, to_thread
 from msgspec import Struct
 
+from cortex.base import urls
 from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
 from cortex.base.providers.client import ProviderClient
 from cortex.base.providers.retries import RetryPolicy
-from cortex.base.system import http_post
 from cortex.errors import Invalid
 from cortex.learning.models import failures
 from cortex.memory.learned.daily import ModelRoute
@@ -62,7 +62,7 @@ class _Completion(Struct):
 
 def describe_endpoint(url: str) -> str:
     """Return the API's base URL without its query, which may contain a key."""
-    if http_post.parse_host(url) is None:
+    if urls.parse_host(url) is None:
         raise Invalid("the model's URL is invalid", "use an http:// or https:// URL without a user name or password")
     parts = urlsplit(url)
     return f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/').removesuffix(_CHAT_PATH)}"
@@ -76,7 +76,7 @@ class EndpointModel:
     ) -> None:
         self.recipient = describe_endpoint(url)
         self.route = ModelRoute(self.recipient, "API key" if key else "no API key", model)
-        self._label = ProviderLabel(f"the model at {http_post.parse_host(url)}", _HINTS)
+        self._label = ProviderLabel(f"the model at {urls.parse_host(url)}", _HINTS)
         self._model = model
         self._timeout_seconds = timeout_seconds
         self._client = ProviderClient(

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal
 from urllib.parse import urlsplit
 
-from cortex.base import limits
+from cortex.base import limits, urls
 from cortex.errors import Conflict, Corrupt, Invalid, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle
@@ -80,9 +80,7 @@ def parse_target(text: str) -> WitnessTarget:
 
 
 def _check_url(url: str) -> None:
-    from cortex.base.system import http_post  # every agent session imports this module, and few have a witness
-
-    if http_post.parse_host(url) is None or "#" in url or urlsplit(url).query:
+    if urls.parse_host(url) is None or "#" in url or urlsplit(url).query:
         raise Invalid(
             f"invalid witness URL {ascii(url)[:80]}",
             "use an http:// or https:// URL without a password or a query",
@@ -177,7 +175,7 @@ def _post_checkpoint(target: WitnessTarget, note: str, head: Checkpoint, old: in
         seconds=WITNESS_TIMEOUT_MS / 1000,
     )
     if isinstance(response, http_post.HttpFailure):
-        raise _make_request_error(http_post.parse_host(target.place), response)
+        raise _make_request_error(urls.parse_host(target.place), response)
     return response
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
-from cortex.base import limits, times
+from cortex.base import limits, times, urls
 from cortex.base.system import http_post
 from cortex.base.system.http_post import HttpFailure
 from cortex.errors import Corrupt, Invalid, Unavailable, advise_extra
@@ -213,7 +213,7 @@ def _sanitize(untrusted: object) -> str:
 
 def _describe_authority(url: str) -> str:
     """Name the authority for messages. The error for an invalid URL omits the URL, which may contain a password."""
-    host = http_post.parse_host(url)
+    host = urls.parse_host(url)
     if host is None:
         raise Invalid("invalid URL for the timestamp authority", "use an http:// or https:// URL without a password")
     return f"the timestamp authority at {host}"

@@ -20,8 +20,8 @@ from websockets.sync.client import ClientConnection, connect
 from websockets.typing import Subprotocol
 
 from cortex.base import limits
-from cortex.base.system.http_post import is_loopback_url
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.urls import is_loopback_url
 from cortex.client.certificates import load_ssl_context
 from cortex.client.headers import build_former_projects_header, build_subfolder_header
 from cortex.errors import TooLarge

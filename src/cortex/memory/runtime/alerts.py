@@ -11,7 +11,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 
-from cortex.base import metrics, times
+from cortex.base import metrics, times, urls
 from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.settings.value_types import Secret
 
@@ -106,7 +106,7 @@ class Alerts:
 
         url = str(self._webhook)
         # The URL is never logged, because anyone who knows it can post to the webhook.
-        if http_post.parse_host(url) is None:
+        if urls.parse_host(url) is None:
             return "alert.webhook is not a valid URL", False
         answer = http_post.post(url, body, kind=http_post.JSON, max_bytes=ALERT_ANSWER_BYTES_MAX, seconds=ALERT_SECONDS)
         if isinstance(answer, http_post.HttpFailure):

@@ -3,8 +3,9 @@
 import re
 import ssl
 
+from cortex.base import urls
 from cortex.base.limits import CA_BYTES_MAX
-from cortex.base.system import files, http_post
+from cortex.base.system import files
 from cortex.errors import Invalid
 from cortex.ops import fields
 
@@ -14,7 +15,7 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----EN
 
 def check_url(url: str, role: str, *, has_ca: bool) -> None:
     """Raise Invalid for an invalid URL, or for a CA without https. `role` names the server, such as "hub"."""
-    if http_post.parse_host(url) is None or "?" in url or "#" in url:
+    if urls.parse_host(url) is None or "?" in url or "#" in url:
         raise Invalid(f"invalid {role} URL", f"use a URL such as https://{role}.example.org:8484")
     if has_ca and not url.lower().startswith("https:"):
         raise Invalid("a CA cannot be used with a URL without TLS", "use a URL that starts with https://")

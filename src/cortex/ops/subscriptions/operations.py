@@ -6,10 +6,9 @@ from typing import Annotated
 
 from msgspec import Meta, structs
 
-from cortex.base import limits
+from cortex.base import limits, urls
 from cortex.base.result import Result
 from cortex.base.subscribed_projects import is_subscribed_project
-from cortex.base.system import http_post
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.ledger.checkpoint import parse_vkey
 from cortex.memory.subscriptions import copies
@@ -140,7 +139,7 @@ async def _build_record(
 
 async def _advise_on_new(ctx: Context, record: SubscriptionRecord) -> list[str]:
     notes = [f"agents get its facts once you include it: cortex project include PATTERN '{record.name}'"]
-    if not (record.url.lower().startswith("https:") or http_post.is_loopback_url(record.url)):
+    if not (record.url.lower().startswith("https:") or urls.is_loopback_url(record.url)):
         notes.append("the URL has no TLS, so others on the network can read the API key and the facts")
     if await ctx.database.read(read_ordering) != "local":
         notes.append("only this member refreshes the copy, and the other members get it from here")

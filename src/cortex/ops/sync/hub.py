@@ -9,6 +9,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, structs
 
+from cortex.base import urls
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.system import files, http_post
@@ -250,7 +251,7 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
 
 def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
     notes = ["run `cortex hub sync` to sync now"]
-    if not address.url.lower().startswith("https:") and not http_post.is_loopback_url(address.url):
+    if not address.url.lower().startswith("https:") and not urls.is_loopback_url(address.url):
         notes.append("the API key and the facts are sent unencrypted: use https")
     if info is not None and info.agent is not None:
         notes.append(f"the hub accepts only changes by {info.agent}: set CORTEX_AGENT={info.agent} on this device")

@@ -8,11 +8,10 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
-from cortex.base import limits
+from cortex.base import limits, urls
 from cortex.base.providers.causes import Cause, ProviderLabel
 from cortex.base.providers.client import ProviderClient
 from cortex.base.providers.retries import RetryPolicy
-from cortex.base.system import http_post
 from cortex.errors import Invalid
 
 ENDPOINT_BYTES_MAX = 32 << 20
@@ -51,7 +50,7 @@ class EndpointEmbedder:
         timeout_ms: int = limits.ENDPOINT_TIMEOUT_MS,
         retries: RetryPolicy = RETRIES,
     ) -> None:
-        host = http_post.parse_host(url)
+        host = urls.parse_host(url)
         if host is None:
             raise Invalid("the embedder's URL is invalid", "use an http:// or https:// URL without a password")
         self.name = name or model

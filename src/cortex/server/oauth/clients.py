@@ -14,8 +14,8 @@ from msgspec import Struct
 from pydantic import AnyUrl
 
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_loopback_url
 from cortex.base.system.server_state import trim_oldest
+from cortex.base.urls import is_loopback_url
 from cortex.errors import Forbidden, Invalid, Unavailable
 from cortex.server.oauth.sealing import Sealer
 from cortex.settings.value_types import LOOPBACK_HOSTS, is_secure_url

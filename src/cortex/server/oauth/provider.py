@@ -29,7 +29,7 @@ from joserfc.jws import JWSRegistry
 from msgspec import Struct, structs
 
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.http_post import is_loopback_url
+from cortex.base.urls import is_loopback_url
 from cortex.errors import CortexError, Forbidden, TooLarge, Unavailable
 from cortex.ops.node_state import grants
 from cortex.settings.table import Settings
