@@ -161,13 +161,14 @@ def open_private_app(settings: Settings, *, face: str, cwd: Path | None = None) 
     project = get_default_project(settings, cwd)
     private_record.prepare_opening(settings)
     app = open_app(structs.replace(settings.for_private_file(), project=project), face=face, cwd=cwd)
-    _record_private_file(settings, app)
+    _record_private_file(settings, app, may_hide_user=settings.url is not None)
     return app
 
 
-def _record_private_file(settings: Settings, app: App) -> None:
+def _record_private_file(settings: Settings, app: App, *, may_hide_user: bool) -> None:
     try:
-        private_record.record_database(settings, app.context.database.try_read_now(private_record.read_switches))
+        switches = app.context.database.try_read_now(private_record.read_switches)
+        private_record.record_database(settings, switches, may_hide_user=may_hide_user)
     except BaseException:
         app.close()
         raise
@@ -179,7 +180,7 @@ def _open_private_file(settings: Settings, caller: Caller, shared: SemanticIndex
     private_settings = settings.for_private_file()
     database = _open_database(private_settings, create=True, is_small=True)
     app = create_app(database, private_settings, caller, embedder_handle=shared.embedder)
-    _record_private_file(settings, app)
+    _record_private_file(settings, app, may_hide_user=True)
     app.context.semantic_index.link_across(shared)
     answers.followers.append(app.context.answers.clear)  # Its results quote shared facts too.
     return app

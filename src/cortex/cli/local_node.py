@@ -9,14 +9,11 @@ from cortex.app import get_default_actor
 from cortex.base.system.agent_shell import list_calling_clients
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import CortexError
 from cortex.memory.admission.policy import has_reviewed
-from cortex.memory.background import backlog
 from cortex.memory.projects import private_record
 from cortex.ops.operation import Operation, Request
-from cortex.retrieval.embed import choose
 from cortex.server import node_file
-from cortex.settings import Settings
+from cortex.settings import Settings, get_default_project
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
@@ -81,22 +78,10 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
 def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool:
     if getattr(request, "private", False) or private_record.find_loss(settings):
         return True
-    if not settings.private_db.exists():
-        return False
-    if any(fact.key or fact.replaces for fact in getattr(request, "facts", [request])):
+    from cortex.ops.private.personal import may_be_personal  # only a store needs it
+
+    if may_be_personal(request, settings, "cli", get_default_project(settings, None)):
         return True
-    from cortex.integrations.hooks.recall_from_file import keeps_user  # only a store needs it
-
-    try:
-        return keeps_user(settings)
-    except CortexError:
-        return True  # The private database cannot be read, so this process decides.
-
-
-def has_foreign_vectors(settings: Settings) -> bool:
-    """Check whether the stored vectors come from another embedder.
-
-    `embed` would replace such vectors, and an import must not trigger that.
-    """
-    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        return backlog.find_stored_embedder(tx) not in (None, choose.get_embedder_name(settings))
+    return settings.private_db.exists() and any(
+        fact.key or fact.replaces for fact in getattr(request, "facts", [request])
+    )

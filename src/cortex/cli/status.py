@@ -112,7 +112,7 @@ class StatusCommand(OperationCommand):
             status, sharing = _read_local(settings)
         else:
             status, sharing = _read_remote(settings)
-        if sharing.project == USER and (record := private_record.read_record(settings)) and record.keeps_user:
+        if sharing.project == USER and private_record.keeps_user(settings):
             sharing = structs.replace(sharing, destination="local", url=None, server_facts=None)
         if options.json:
             _print_json(status, sharing)

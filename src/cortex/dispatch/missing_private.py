@@ -40,7 +40,7 @@ async def route_around[R: Struct](backend: Backend, operation: Operation, reques
     if needs_private_database(loss, request, backend.caller.project):
         raise loss.make_error()
     if backend.local is not None:
-        ctx = replace(backend.local, hides_user=loss.is_certain and loss.record.keeps_user)
+        ctx = replace(backend.local, hides_user=loss.is_certain and bool(loss.record.keeps_user))
         if operation.private.reads_sources:
             ctx = replace(ctx, private=PrivateHandle())
         backend = LocalBackend(ctx)
@@ -109,8 +109,8 @@ def _may_be_private(loss: PrivateLoss, fact: NewFact, project: str) -> bool:
     if is_preference_type(fact.type) and loss.record.keeps_user:
         return True
     may_be_preference = fact.project is None and fact.type in preferences.TYPES
-    return loss.record.keeps_user and may_be_preference and is_about_person(fact.content)
+    return bool(loss.record.keeps_user) and may_be_preference and is_about_person(fact.content)
 
 
 def _is_private_project(loss: PrivateLoss, request: Struct, project: str) -> bool:
-    return loss.record.keeps_user and check_name(get_project(request) or project) == USER
+    return bool(loss.record.keeps_user) and check_name(get_project(request) or project) == USER

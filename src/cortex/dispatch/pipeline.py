@@ -11,13 +11,16 @@ from typing import TYPE_CHECKING, cast
 from msgspec import Struct
 
 from cortex.base.request_base import Request, asks_for_private, get_project
+from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.ops.calls import Backend, OperationCall, PipelineStep
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.operation import Operation, RepositoryStep
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ops.erasure.requests import ErasureRequest
+    from cortex.ops.facts.write import StoreFact, StoreFacts
     from cortex.ops.search.recall import Recall
 
 
@@ -28,6 +31,19 @@ def run_pipeline[R: Struct](backend: Backend, operation: Operation, request: Req
         return backend.run_shared(operation, request)
     steps = OWNER_STEPS if grant.key is None else API_KEY_STEPS
     return OperationCall(backend, operation, steps).proceed(request)
+
+
+async def move_personal_facts[R: Struct](call: OperationCall, request: Request[R]) -> R:
+    """Take the owner's `user` facts out of the shared database, before the private one hides them."""
+    ctx = call.backend.local
+    if ctx is not None and ctx.database is not None and call.operation.runs_on != "machine":
+        revision = ctx.database.try_read_cached(private_record.find_user_revision)
+        if revision != ctx.private.checked_revision:
+            from cortex.ops.private import personal  # few shared databases have such facts
+
+            await personal.try_moving(ctx)
+            ctx.private.checked_revision = revision or 0
+    return await call.proceed(request)
 
 
 async def follow_renames[R: Struct](call: OperationCall, request: Request[R]) -> R:
@@ -97,7 +113,7 @@ def route_private[R: Struct](call: OperationCall, request: Request[R]) -> Awaita
             from cortex.dispatch import missing_private
 
             return missing_private.route_around(backend, operation, request, loss)
-        if not asks_for_private(request):
+        if not (asks_for_private(request) or _may_store_personal(call, request)):
             return call.proceed(request)
     if operation.private.route is None and not operation.private.reads_sources:
         return call.proceed(request)
@@ -106,6 +122,28 @@ def route_private[R: Struct](call: OperationCall, request: Request[R]) -> Awaita
     return routing.route_request(backend, operation, request)
 
 
-OWNER_STEPS: Sequence[PipelineStep] = (follow_renames, hand_over, check_repository, follow_files, erase, route_private)
+def _may_store_personal(call: OperationCall, request: Struct) -> bool:
+    """Check whether a request must create the private database, because it may write to `user`."""
+    caller = call.backend.caller
+    route = call.operation.private.route
+    if route in ("store", "store_batch"):
+        from cortex.ops.private.personal import may_be_personal  # only a store needs it
+
+        store = cast("StoreFact | StoreFacts", request)
+        return may_be_personal(store, call.backend.settings, caller.face, caller.project)
+    if route not in ("move", "import", "record_episode") or call.backend.settings.is_private_file:
+        return False
+    return (get_project(request) or caller.project) == USER and private_record.keeps_user(call.backend.settings)
+
+
+OWNER_STEPS: Sequence[PipelineStep] = (
+    move_personal_facts,
+    follow_renames,
+    hand_over,
+    check_repository,
+    follow_files,
+    erase,
+    route_private,
+)
 # An API key never reaches the private database. Its holder runs the owner's steps on their own machine.
 API_KEY_STEPS: Sequence[PipelineStep] = (follow_files,)

@@ -52,9 +52,9 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
         case "shown_facts":
             from cortex.ops.private.routes import look_up_shown_facts as route
         case "store":
-            from cortex.ops.private.writing import store as route
+            from cortex.ops.private.personal import store as route
         case "store_batch":
-            from cortex.ops.private.writing import store_batch as route
+            from cortex.ops.private.personal import store_batch as route
         case "move":
             from cortex.ops.private.writing import move as route
         case "unretract":

@@ -87,7 +87,7 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
         raise Invalid("cannot save a PostgreSQL URL, which may contain a password", "set CORTEX_DB, or pass --db")
     parsed = None if value is None else _to_plain(parse_argument(setting, value))
     file = settings.home() / settings.CONFIG_FILE
-    is_new = write_setting(file, setting.key, parsed)
+    write_setting(file, setting.key, parsed)
     loaded = settings.resolve(accepts_postgres=True)
     name_targets(loaded.settings)
     shown = _describe_setting(setting, loaded)
@@ -98,16 +98,15 @@ def set_setting(ctx: click.Context, /, name: str, value: str | None, *, unset: b
     if not unset and setting.name == "url" and loaded.settings.url is not None:
         from cortex.cli import url_setup  # other settings open no database
 
-        is_person = terminal.is_interactive() or url_setup.has_ai_tools(loaded.settings)
-        url_setup.set_up_client(loaded.settings, is_new_person=is_new and is_person)
+        url_setup.set_up_client(loaded.settings)
     if read_globals(ctx).json:
         return print_result(shown, as_json=True)
     terminal.say(_format_table([shown]))
     return 0
 
 
-def write_setting(file: Path, key: str, value: Any) -> bool:
-    """Set or remove one key, and return whether it is new. Write nothing unless all other values stay the same."""
+def write_setting(file: Path, key: str, value: Any) -> None:
+    """Set or remove one key. Write nothing unless all other values stay the same."""
     from cortex.integrations import toml_edit  # `config show` does not need it
 
     before = toml_file.read(file, SETTINGS_FILE_BYTES_MAX)
@@ -130,7 +129,6 @@ def write_setting(file: Path, key: str, value: Any) -> bool:
             stream.write(after.encode())
     except OSError as error:
         raise Unavailable(f"cannot write {file}: {error.strerror}", "check its folder's permissions") from None
-    return key not in parse_config(before, file)
 
 
 def _to_plain(value: Any) -> Any:

@@ -40,7 +40,7 @@ from cortex.ops.facts.projects import ListProjects
 from cortex.ops.node.doctor import Check, Diagnose, Diagnosis, check_runtime
 from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.operation import Cli, Operation
-from cortex.ops.private.enable import SHARED_FOUND, SHARED_HINT
+from cortex.ops.private.enable import SHARED_NOTE
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.retrieval.embed import choose
 from cortex.settings import Settings, get_default_project, off_switch, project_detection
@@ -155,7 +155,8 @@ def _check_private(settings: Settings) -> list[Check]:
         return [Check(name="personal facts", ok=False, found=error.message, hint=error.hint)]
     if is_private:
         return [Check(name="personal facts", ok=True, found=f"`user` facts stay in {settings.private_db}", hint="")]
-    return [Check(name="personal facts", ok=True, found=SHARED_FOUND, hint=SHARED_HINT, warning=True)]
+    hint = "`cortex private enable` keeps them on this machine"
+    return [Check(name="personal facts", ok=True, found=SHARED_NOTE, hint=hint, warning=True)]
 
 
 def _check_client_copies(settings: Settings) -> list[Check]:

@@ -171,10 +171,9 @@ def install(
         raise Invalid(f"cannot ask for confirmation without a terminal (found {titles})", hint)
     _copy_cached_program(home)
     remote = next((plan.settings for plan in plans if plan.settings.url is not None), None)
-    is_new_client = remote is not None and not url_setup.has_ai_tools(remote)
     results = _apply_plans(plans, scope, home, choices)
     if remote is not None:
-        url_setup.set_up_client(remote, is_new_person=is_new_client)
+        url_setup.set_up_client(remote)
     results = [*_install_driver(git_config, loaded, dry_run=False), *results]
     consent.record(plans)
     return finish_install(plans, results, findings, options, was_asked=consent.was_asked, may_ask=may_ask)

@@ -12,7 +12,7 @@ from cortex.cli.click_classes import Globals, complete_as, read_globals
 from cortex.cli.commands.facts import warn_of_labels
 from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
-from cortex.cli.run import call_operation, note_shared_user_fact, print_result, run_operation
+from cortex.cli.run import call_operation, print_result, run_operation
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
@@ -145,10 +145,8 @@ class ReviseCommand(OperationCommand):
         move["erase_source"] = erase_source
         BY_REQUEST.add((moving.move,))  # so that finding it loads no other operations
         moved = call_operation(settings, cast("Request[StoredFact]", decode(moving.move, move)))
-        if not options.json:
-            terminal.note(note_shared_user_fact(settings, moved))
-            if moved.new_project:
-                terminal.note([f"{terminal.one_line(moved.project)} is a new project"])
+        if not options.json and moved.new_project:
+            terminal.note([f"{terminal.one_line(moved.project)} is a new project"])
         if not has_changes:
             return print_result(moved, as_json=options.json)
         try:

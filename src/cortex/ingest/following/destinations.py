@@ -123,11 +123,8 @@ async def leave_other_database(
         latest = sources.find_source(run.access.settings, run.source) or run.source
         if old_name not in latest.exposed:  # a personal file belongs to no commit
             return False
-    if run.source.project == USER:
-        # If all of `user` is private, both imports went to the same database.
-        record = private_record.read_record(run.access.settings)
-        if record is None or record.keeps_user:
-            return True
+    if run.source.project == USER and private_record.keeps_user(run.access.settings):
+        return True  # both imports went to the same database
     # If a refresh stored nothing, a teammate imported these facts. `--discover` has stored them before it follows.
     if report.stored or request.private or run.is_requested:
         is_unchanged = UNSETTLED != known[old_name].stamp == run.stamps.add_file(file.shown)

@@ -80,9 +80,13 @@ class HookFiles:
     def keeps_user(self) -> bool:
         """Check whether this memory stores its `user` facts in the private database."""
         if self._lost is not None:
-            return self._lost.keeps_user
+            return bool(self._lost.keeps_user)
         with self.read_private() as tx:
-            return tx is not None and has_private_user_project(tx)
+            if tx is not None and has_private_user_project(tx):
+                return True
+        from cortex.memory.projects import private_record  # most clients have a private database
+
+        return private_record.keeps_user(self.settings)
 
     def will_share_new_project(self, project: str) -> bool:
         """Check whether a session's episode would be the first fact that this device shares in a project."""

@@ -3,6 +3,7 @@
 from contextlib import closing
 
 import apsw
+from msgspec import structs
 
 from cortex.db.backup import check_integrity
 from cortex.db.connect import connect_reader
@@ -18,10 +19,11 @@ def find_damage(settings: Settings, error: CortexError) -> PrivateLoss | None:
         return None
     if not _is_damaged(settings):
         return None
-    # Earlier versions wrote no record. If facts can leave this machine, assume that `user` facts must not.
-    has_peers = settings.url is not None or settings.hub_file.exists()
+    record = private_record.read_record(settings)
+    # Earlier versions wrote no record, so a device may have kept `user` private without one.
+    keeps_user = record is None or private_record.keeps_user(settings)
     return PrivateLoss(
-        private_record.read_record(settings) or PrivateRecord(has_database=True, keeps_user=has_peers),
+        structs.replace(record or PrivateRecord(has_database=True), keeps_user=keeps_user),
         f"the private database {settings.private_db} is damaged",
         "restore it with `cortex restore FROM --only private`",
     )

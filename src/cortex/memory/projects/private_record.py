@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from cortex.base import times
 from cortex.base.system import files
-from cortex.db.connect import Tx, connect, query_value
+from cortex.db.connect import Tx, connect, query_integer, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.state_records import IS_PRIVATE, KEEPS_EPISODES, KEEPS_USER
@@ -32,10 +32,10 @@ _EARLY_USER_FACT = (
 
 
 class PrivateRecord(Struct, frozen=True, omit_defaults=True):
-    """What this machine keeps private. `keeps_episodes` is None until a set-up or the user has decided."""
+    """What this machine keeps private. A switch is None until a set-up or the user has decided."""
 
     has_database: bool = False
-    keeps_user: bool = False
+    keeps_user: bool | None = None
     keeps_episodes: bool | None = None
 
 
@@ -90,6 +90,22 @@ def update_record(settings: Settings, **changes: bool) -> None:
         raise Unavailable(f"cannot write {path} ({error.strerror})", "check the disk and the permissions") from None
 
 
+def keeps_user(settings: Settings) -> bool:
+    """Check whether the project `user` is private. It is, unless its owner chose `--share-user`."""
+    record = read_record(settings) or PrivateRecord()
+    if record.keeps_user is not None:
+        return record.keeps_user
+    # `hub set` records its choice. Up to 0.4.0, it recorded only that `user` is private.
+    is_set_by_command = settings.url is None and settings.hub_url is None and settings.hub_file.exists()
+    return not is_set_by_command
+
+
+def find_user_revision(tx: Tx) -> int:
+    """Return the newest revision of `user` in a database, or 0 if it has none."""
+    query = "SELECT ifnull(max(id), 0) FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?)"
+    return query_integer(tx, query, (USER,))
+
+
 def awaits_episodes(settings: Settings) -> bool:
     """Check whether episodes are private, but the first of them has yet to create the database."""
     record = read_record(settings)
@@ -108,7 +124,7 @@ def find_loss(settings: Settings) -> PrivateLoss | None:
     message = f"the private database {settings.private_db} is missing or empty"
     hint = "put it back or run `cortex restore`; to go on without its facts, run `cortex private enable`"
     if record is not None:
-        return PrivateLoss(record, message, hint)
+        return PrivateLoss(msgspec.structs.replace(record, keeps_user=keeps_user(settings)), message, hint)
     if has_record:
         return PrivateLoss(PrivateRecord(has_database=True, keeps_user=True, keeps_episodes=True), message, hint)
     if not _had_database_before_records(settings):
@@ -198,14 +214,18 @@ def write_switches(tx: Tx, **switches: bool) -> None:
             _SWITCHES[name].clear(tx)
 
 
-def record_database(settings: Settings, switches: set[str] | None) -> None:
+def record_database(settings: Settings, switches: set[str] | None, *, may_hide_user: bool) -> None:
     """Record the private database that was just opened. `switches` are its own, or None if it was busy.
 
     A switch that is on in either place is turned on in both, so that an older copy of one cannot end privacy.
+    Without `may_hide_user`, `keeps_user` is not turned on by default: the owner's facts may have yet to move here.
     """
     record = read_record(settings) or PrivateRecord()
     recorded = {name for name in _SWITCHES if getattr(record, name)}
-    if record.has_database and recorded == switches:
+    is_complete = record.has_database and recorded == switches
+    if may_hide_user and record.keeps_user is None and keeps_user(settings):
+        recorded.add("keeps_user")
+    elif is_complete:
         return
     try:
         with closing(connect(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
@@ -214,4 +234,4 @@ def record_database(settings: Settings, switches: set[str] | None) -> None:
     except apsw.Error as error:
         raise translate(error, str(settings.private_db)) from error
     with suppress(Unavailable):  # reading must work on a read-only or full disk, and the next process tries again
-        update_record(settings, has_database=True, **dict.fromkeys(stored, True))
+        update_record(settings, has_database=True, **dict.fromkeys(stored | recorded, True))

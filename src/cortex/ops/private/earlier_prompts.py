@@ -62,7 +62,10 @@ async def move_sessions(ctx: Context, hub_heads: Mapping[str, str] | None = None
 
 
 async def prepare_server(ctx: Context) -> list[str]:
-    """Move the sessions and return warnings. Those that cannot move do not stop a server that people depend on."""
+    """Move personal facts and sessions, and return warnings. A session that cannot move does not stop the server."""
+    from cortex.ops.private import personal  # every client imports this module
+
+    await personal.move_owners_facts(ctx)
     try:
         warnings = await move_sessions(ctx)
     except CortexError as error:

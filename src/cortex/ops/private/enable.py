@@ -1,6 +1,8 @@
-"""Makes the `user` project private. Also has the `doctor` messages for when that project is still shared."""
+"""The owner's choice of whether the project `user` and episodes are private."""
 
+import asyncio
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Annotated, Literal
 
@@ -9,30 +11,31 @@ from msgspec import Meta
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Unavailable
-from cortex.memory.facts import change_order
-from cortex.memory.state_records import LAST_SYNC
+from cortex.errors import Conflict
+from cortex.memory.projects import private_record
 from cortex.ops.context import Context
-from cortex.ops.node_state import hub_state
+from cortex.ops.facts.share_request import SharePrivate
 from cortex.ops.operation import Request
-from cortex.ops.private import moving
+from cortex.ops.private import moving, personal
 from cortex.settings import Settings
 
-SHARED_FOUND = "`user` facts are shared: everyone who uses this memory gets your personal preferences"
-SHARED_HINT = "`cortex private enable` keeps them on this machine"
+SHARED_NOTE = "`user` facts are shared: everyone who uses this memory gets your personal preferences"
 FRESH_NOTE = "the lost private database was replaced by an empty one; only earlier backups have its facts"
 
 Episodes = Annotated[
     Literal["private", "shared"],
     Meta(description="Where new episodes and their patterns go. Default: unchanged, or private on a new device."),
 ]
+ShareUser = Annotated[
+    bool, Meta(description="Share the project `user` too. Use this only if the server has just your own machines.")
+]
 
 
 class PrivateFile(Result, frozen=True, kw_only=True):
     """The result of making `user` private.
 
-    `moved` counts the facts removed from the shared database. `copied` counts those that had already reached the hub,
-    which still has them.
+    `moved` counts the facts removed from the shared database. `copied` counts those that another node may have,
+    which stay in the shared database too.
     """
 
     path: str
@@ -45,48 +48,45 @@ class EnablePrivate(Request[PrivateFile], frozen=True, kw_only=True):
     """Keep the project `user` on this machine."""
 
     episodes: Episodes | None = None
+    share_user: ShareUser = False
 
 
 async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -> PrivateFile:
     """Move this machine's `user` facts to the private database. `hub_heads` are the hub's log heads, if known."""
-    list_own = partial(moving.list_own_facts, ctx=ctx, condition=moving.USER_FACTS, hub_heads=hub_heads)
-
-    def check(tx: Tx) -> None:
-        # Erasing a fact that another node has would erase it there too.
-        unsent = [one for one, is_sent in list_own(tx).items() if not is_sent]
-        if unsent and hub_state.list_devices(tx):
-            raise Conflict(
-                "cannot make `user` private: this hub's devices already have its `user` facts",
-                "keep sharing them with `cortex hub set URL --share-user`",
-            )
-        if unsent and hub_heads is None and (change_order.is_merged(tx) or LAST_SYNC.read(tx)):
-            raise Unavailable(
-                "cannot make `user` private: this database has synced before, and no hub responds",
-                "try again when the hub can be reached",
-            )
-
-    await ctx.database.read(check)
-    # Do this first, so that other processes stop storing `user` facts in the shared database.
-    await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_user=True)
-    own = await ctx.database.read(list_own)
-    sent = {one for one, is_sent in own.items() if is_sent}
-    await moving.move_facts(ctx, own, keep=sent)
+    own = await ctx.database.read(lambda tx: personal.list_movable(tx, ctx, moving.USER_FACTS, hub_heads))
+    await personal.move_user_facts(ctx, own)
     path = str(ctx.settings.private_db)
-    moved = len(own) - len(sent)
-    notes = [f"`user` facts stay on this machine, in {path}; {format_count(moved, 'fact')} moved there"]
-    if sent:
-        notes.append(
-            f"{format_count(len(sent), 'fact')} copied: the hub already has them, and `cortex forget` erases both"
-        )
-    return PrivateFile(path=path, moved=moved, copied=len(sent), notes=notes)
+    copied = sum(own.values())
+    moved = len(own) - copied
+    notes = [f"`user` facts stay on this machine, in {path}"]
+    if moved:
+        notes.append(f"{format_count(moved, 'fact')} moved there")
+    if copied:
+        notes.append(f"{format_count(copied, 'fact')} copied: other nodes have them, and `cortex forget` erases both")
+    return PrivateFile(path=path, moved=moved, copied=copied, notes=notes)
+
+
+async def share_user(ctx: Context) -> None:
+    """Make `user` a shared project, with the facts that were private only because it was."""
+    if ctx.private.exists():
+        await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_user=False)
+    else:
+        await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_user=False)
+    for fact_id in await list_shareable(ctx):
+        with suppress(Conflict):  # its key has a newer value
+            await ctx.call(SharePrivate(ids=[fact_id]))
+
+
+async def list_shareable(ctx: Context) -> list[str]:
+    if ctx.caller.grant.key is not None or not ctx.private.exists():
+        return []
+    return await (await ctx.private.open()).database.read(partial(personal.list_shareable, now=ctx.now()))
 
 
 def list_unsent_episodes(tx: Tx, ctx: Context, hub_heads: Mapping[str, str] | None) -> list[str]:
     """List this machine's episodes and patterns that no other node can have. Erasing others would erase them there."""
-    has_synced = change_order.is_merged(tx) or LAST_SYNC.read(tx)
-    if hub_state.list_devices(tx) or (hub_heads is None and has_synced):
-        return []
-    return [one for one, is_sent in moving.list_own_facts(tx, ctx, moving.EPISODES, hub_heads).items() if not is_sent]
+    own = personal.list_movable(tx, ctx, moving.EPISODES, hub_heads)
+    return [fact_id for fact_id, is_sent in own.items() if not is_sent]
 
 
 async def place_episodes(ctx: Context, place: Episodes | None, hub_heads: Mapping[str, str] | None) -> str:
@@ -114,18 +114,12 @@ async def record_loss(private: Context) -> None:
 async def enable_for_client(
     settings: Settings, private: Context, request: EnablePrivate, *, was_lost: bool
 ) -> PrivateFile:
-    """Make the `user` project private for a client that uses a remote server.
-
-    Nothing is copied, because the server does not record which person a `user` fact is about.
-    """
-    await moving.set_switches(settings, private, keeps_user=True)
+    """Set the switches of a server's client. No fact moves, because the server's `user` facts may be anyone's."""
+    await moving.set_switches(settings, private, keeps_user=not request.share_user)
     if request.episodes is not None:
         await moving.set_switches(settings, private, keeps_episodes=request.episodes == "private")
     path = str(private.database.path)
-    notes = [
-        f"new `user` facts stay on this machine, in {path}; restart your agents, so that their MCP servers use it",
-        "the server keeps its `user` facts, but they are no longer shown here: store yours again",
-    ]
+    notes = [SHARED_NOTE if request.share_user else f"`user` facts stay on this machine, in {path}"]
     if request.episodes is not None:
         notes.append(describe_episodes(are_private=request.episodes == "private"))
     if was_lost:

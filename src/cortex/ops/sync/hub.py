@@ -50,9 +50,7 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
     ca: Annotated[fields.FilePath, Meta(description="PEM file of the CA that signed the hub's certificate.")] | None = (
         None
     )
-    share_user: Annotated[
-        bool, Meta(description="Sync the project `user` too. Use this only if the hub serves just your own machines.")
-    ] = False
+    share_user: enable.ShareUser = False
     episodes: enable.Episodes | None = None
     dry_run: Annotated[bool, Meta(description="Only show which projects would leave this machine.")] = False
 
@@ -74,9 +72,9 @@ class SetHub(Request[HubStatus], frozen=True, kw_only=True):
 async def set_hub(ctx: Context, request: SetHub) -> HubStatus:
     """Sync this machine with a server, called the hub.
 
-    Both then have all shared facts. On a new device, personal facts (the project `user`) and episodes first move to a
-    private database that never syncs. The result lists the projects that will leave this machine. The API key is saved
-    next to the database. The hub does not have to be reachable yet.
+    Both then have all shared facts. Personal facts (the project `user`) and a new device's episodes stay in a private
+    database that never syncs. The result lists the projects that will leave this machine. The API key is saved next to
+    the database. The hub does not have to be reachable yet.
     """
     is_new = files.stat_or_none(ctx.settings.hub_file) is None
     return await _connect(ctx, request, makes_private=is_new and not request.share_user)
@@ -110,12 +108,14 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     if makes_private and request.episodes is None and record.keeps_episodes is not False:
         request = structs.replace(request, episodes="private")
 
+    personal_ids = await enable.list_shareable(ctx) if request.share_user else []
+
     def count_leaving(tx: Tx) -> dict[str, int]:
         staying = set(moving.list_own_facts(tx, ctx, moving.USER_FACTS, hub_heads) if makes_private else ())
         staying.update(earlier_prompts.list_movable(tx, ctx, hub_heads))
         if request.episodes == "private":
             staying.update(enable.list_unsent_episodes(tx, ctx, hub_heads))
-        return leaving.count_leaving(tx, hub_heads or {}, staying)
+        return leaving.count_leaving(tx, hub_heads or {}, staying, user_facts=len(personal_ids))
 
     counts = await ctx.database.read(count_leaving)
     if request.dry_run:
@@ -159,10 +159,8 @@ async def _place_user(
     if makes_private:
         return (await enable.make_user_private(ctx, hub_heads)).notes
     if request.share_user:
-        await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_user=False)
-        if await ctx.private.keeps_user():
-            await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_user=False)
-    if await ctx.private.keeps_user():
+        await enable.share_user(ctx)
+    if private_record.keeps_user(ctx.settings):
         return ["`user` facts stay on this machine"]
     return ["every project is shared, including `user`"]
 
@@ -183,6 +181,10 @@ async def apply_hub_settings(ctx: Context) -> None:
         return
     if settings.hub_key is None:
         raise Invalid("hub.url is set, but hub.key is not", "set CORTEX_HUB_KEY to an API key of the hub")
+    record = private_record.read_record(settings) or private_record.PrivateRecord()
+    if record.keeps_user is None and private_record.find_loss(settings) is None:
+        # The private database hides other people's `user` facts, and its record tells processes without `hub.url`.
+        await ctx.private.open()
     url = settings.hub_url.rstrip("/")
     key = str(settings.hub_key)
     ca = None if settings.hub_ca is None else str(settings.hub_ca)
@@ -191,18 +193,9 @@ async def apply_hub_settings(ctx: Context) -> None:
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
-    record = private_record.read_record(settings) or private_record.PrivateRecord()
     if files.stat_or_none(settings.hub_file) is None and record.keeps_episodes is None:
-        await _keep_new_episodes(ctx)
-    await _connect(ctx, request, makes_private=False)  # A server's callers never use a private database.
-
-
-async def _keep_new_episodes(ctx: Context) -> None:
-    """Keep the owner's future episodes private. Most servers have none, so this creates no private database."""
-    if ctx.private.exists():
-        await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_episodes=True)
-    else:
-        await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_episodes=True)
+        await moving.set_switches(settings, await ctx.private.open(), keeps_episodes=True)
+    await _connect(ctx, request, makes_private=False)  # The episodes of a server's callers must not move.
 
 
 def _choose_key(ctx: Context, request: SetHub) -> str:
@@ -430,10 +423,10 @@ async def diagnose_hub(ctx: Context) -> tuple[str, str]:
     remote=Remote(on_client="enable"),
 )
 async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.PrivateFile:
-    """Keep personal facts on this machine.
+    """Choose whether personal facts and episodes stay on this machine.
 
-    Moves the project `user` to a private database that never syncs. The first `hub set` does this automatically. It is
-    safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
+    The project `user` is private unless you pass `share_user`, and running this without it ends that choice. It is safe
+    to run again, even after an interruption. If the private database was lost, it starts an empty one.
     """
     was_lost = await asyncio.to_thread(private_record.accept_loss, ctx.settings)
     if was_lost:
@@ -441,10 +434,12 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
     if was_lost and not await (await ctx.private.open()).database.read(has_private_user_project):
         note = "`user` was not private, and stays shared until you run this command again"
         return enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.FRESH_NOTE, note])
-    if ctx.settings.roster_path.exists():
-        raise Conflict("a cluster member cannot keep `user` private", "run this on a device or on a client")
     hub_heads = await _read_hub_heads(ctx)
-    result = await enable.make_user_private(ctx, hub_heads)
+    if request.share_user:
+        await enable.share_user(ctx)
+        result = enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.SHARED_NOTE])
+    else:
+        result = await enable.make_user_private(ctx, hub_heads)
     notes = [*result.notes, *([enable.FRESH_NOTE] if was_lost else [])]
     if request.episodes is not None:
         notes.append(await enable.place_episodes(ctx, request.episodes, hub_heads))

@@ -16,9 +16,12 @@ _UNSENT_FACTS = (
 )
 
 
-def count_leaving(tx: Tx, hub_heads: Mapping[str, str], staying: Collection[str]) -> dict[str, int]:
-    """Count, by project, the facts that the hub lacks. The ledger names a project even if all its facts stay."""
-    counts: Counter[str] = Counter()
+def count_leaving(tx: Tx, hub_heads: Mapping[str, str], staying: Collection[str], *, user_facts: int) -> dict[str, int]:
+    """Count, by project, the facts that the hub lacks. The ledger names a project even if all its facts stay.
+
+    `user_facts` is the number of private facts that are about to be shared.
+    """
+    counts = Counter({USER: user_facts})
     for log in chain.list_logs(tx):
         size = heads.parse_size(hub_heads[log.origin]) if log.origin in hub_heads else 0
         rows: Any = tx.execute(_UNSENT_FACTS, (log.id, size))

@@ -61,6 +61,7 @@ _OPTIONAL_MIGRATIONS = (
     "0025_restores.sql",
     "0026_roles.sql",
     "0027_backoff.sql",
+    "0028_personal.sql",
 )
 
 

@@ -1,0 +1,197 @@
+"""The project `user` is private from its creation, and an earlier release's personal facts become private."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import httpx2
+import pytest
+from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
+from tests.cli.teams import Teammate
+from tests.promises.test_private import ana as ana  # noqa: PLC0414 - a fixture
+from tests.promises.test_private import connect, has_text, is_shared, sync
+
+import forked
+from earlier_releases import COMMITS, use_release
+from kills import run_until_step
+from nodes import Node, run_server
+
+PERSONAL = "I prefer short answers because of my migraines"
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> Iterator[Node]:
+    with run_server(tmp_path) as started:
+        yield started
+
+
+def run_earlier(mate: Teammate, *words: str) -> Any:
+    with mate.at_work():
+        env = os.environ | use_release(COMMITS["0.4.0"]) | {"CORTEX_RESIDENT": "off"}
+        command = [sys.executable, "-m", "cortex", *words, "--json"]
+        done = subprocess.run(command, env=env, capture_output=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return json.loads(done.stdout)
+
+
+def list_personal(mate: Teammate) -> list[str]:
+    return sorted(fact["content"] for fact in mate.ask("list", "--project", "user")["facts"])
+
+
+def store_with_key(node: Node, **fields: Any) -> httpx2.Response:
+    return httpx2.post(f"{node.url}/v1/facts", json=fields, headers={"Authorization": f"Bearer {node.key}"})
+
+
+def test_colleague_cannot_read_the_hosts_facts(ana: Teammate, node: Node, tmp_path: Path) -> None:
+    host = Teammate(node.db.parents[1], ana.clone)
+    host.store(PERSONAL)
+    connect(ana, node, "client")
+    assert ana.ask("list", "--all-projects")["facts"] == []
+    assert list_personal(host) == [PERSONAL]
+
+
+@pytest.mark.parametrize("role", ["client", "device", "served device"])
+def test_personal_facts_stay_on_the_machine(ana: Teammate, node: Node, role: str) -> None:
+    connect(ana, node, role)
+    ana.store(PERSONAL)
+    ana.store("My migraines begin at noon", "--project", "user")
+    sync(ana)
+    assert not has_text(node.db, "migraines")
+    assert len(list_personal(ana)) == 2
+
+
+def test_api_key_stores_in_user_only_if_the_server_shares_it(ana: Teammate, node: Node) -> None:
+    assert store_with_key(node, content=PERSONAL, detect_preference=True).status_code == 403
+    ana.run("private", "enable", "--share-user", "--db", str(node.db))
+    connect(ana, node, "client")
+    ana.run("private", "enable", "--share-user")
+    ana.store(PERSONAL)
+    assert has_text(node.db, PERSONAL)
+
+
+def test_server_in_the_home_folder_gives_keys_a_shared_project(tmp_path: Path) -> None:
+    with run_server(tmp_path, CORTEX_PROJECT="") as node:
+        assert store_with_key(node, content="Deploys are on Tuesday").json()["project"] == "default"
+
+
+def test_share_user_sends_earlier_facts_but_not_those_marked_private(ana: Teammate, node: Node) -> None:
+    ana.store(PERSONAL)
+    ana.store("My doctor is Dr. Quokka", "--project", "user", "--private")
+    preview = ana.ask("hub", "set", node.url, "--key", node.key, "--share-user", "--dry-run")
+    assert preview["leaving"] == {"user": 1}
+    connect(ana, node, "device", "--share-user")
+    ana.store("I prefer tabs")
+    sync(ana)
+    assert has_text(node.db, PERSONAL)
+    assert has_text(node.db, "I prefer tabs")
+    assert not has_text(node.db, "Quokka")
+    assert len(list_personal(ana)) == 3
+
+
+@pytest.mark.slow
+def test_upgrade_moves_histories_and_survives_a_restore(ana: Teammate, tmp_path: Path) -> None:
+    fact_id = run_earlier(ana, "store", "I prefer long answers", "--tag", "style")["id"]
+    run_earlier(ana, "revise", fact_id, PERSONAL)
+    run_earlier(ana, "pin", fact_id)
+    run_earlier(ana, "retract", run_earlier(ana, "store", "I prefer tabs")["id"])
+    before = run_earlier(ana, "show", fact_id)
+    run_earlier(ana, "backup", str(tmp_path / "old.backup"))
+    assert PERSONAL in json.dumps(ana.start_session("before"))
+    ben = Teammate(tmp_path / "ben", ana.clone)
+    for mate, command in [(ana, ["list"]), (ana, ["restore"]), (ben, ["restore"])]:
+        if command == ["restore"]:
+            mate.run("restore", str(tmp_path / "old.backup"))
+        assert list_personal(mate) == [PERSONAL]
+        after = mate.ask("show", fact_id)
+        assert {
+            name: after[name] for name in ("revision", "tags", "pinned", "valid_from", "recorded_at")
+        }.items() <= before.items()
+        assert not is_shared(mate, "I prefer")
+        assert has_text(mate.home / ".cortex/cortex.db.private", "I prefer tabs")
+        assert mate.ask("verify")["ok"]
+    assert PERSONAL in json.dumps(ana.start_session("after"))
+
+
+@pytest.mark.slow
+def test_upgraded_server_moves_them_before_it_serves(ana: Teammate) -> None:
+    run_earlier(ana, "store", PERSONAL)
+    key = run_earlier(ana, "key", "create", "--name", "ben")["secret"]
+    command = [sys.executable, "-m", "cortex", "serve", "--port", "0"]
+    with ana.at_work(), forked.Popen(command, stdout=subprocess.PIPE, env=dict(os.environ)) as server:
+        try:
+            assert server.stdout is not None
+            url = server.stdout.readline().decode().strip()
+            listed = httpx2.get(f"{url}/v1/facts?all_projects=true", headers={"Authorization": f"Bearer {key}"})
+        finally:
+            server.terminate()
+    assert listed.json()["facts"] == []
+    assert list_personal(ana) == [PERSONAL]
+
+
+@pytest.mark.slow
+def test_upgrade_moves_them_for_an_agent_in_a_reviewed_memory(ana: Teammate) -> None:
+    run_earlier(ana, "store", PERSONAL)
+    run_earlier(ana, "project", "set", "*", "--admit", "reviewed", "--yes")
+    ana.variables["CLAUDECODE"] = "1"
+    assert list_personal(ana) == [PERSONAL]
+    assert not is_shared(ana, PERSONAL)
+
+
+@pytest.mark.slow
+def test_move_can_be_interrupted(ana: Teammate, tmp_path: Path) -> None:
+    run_earlier(ana, "store", PERSONAL)
+    ana.run("migrate")
+    original = shutil.copytree(ana.home / ".cortex", tmp_path / "original")
+    assert is_shared(ana, PERSONAL)
+    work = partial(list_personal, ana)
+    steps = run_until_step(work, None, after="move_user_facts")
+    assert steps
+    for step in range(0, steps, max(1, steps // 8)):
+        shutil.rmtree(ana.home / ".cortex")
+        shutil.copytree(original, ana.home / ".cortex")
+        run_until_step(work, step, after="move_user_facts")
+        assert list_personal(ana) == [PERSONAL]
+        assert not is_shared(ana, PERSONAL)
+        assert ana.ask("verify")["ok"]
+
+
+@pytest.mark.slow
+def test_processes_can_move_at_once(ana: Teammate, tmp_path: Path) -> None:
+    notes = tmp_path / "notes.txt"
+    notes.write_text("\n\n".join(f"My habit number {number} is worth noting." for number in range(50)))
+    stored = run_earlier(ana, "import", str(notes), "--project", "user")["stored"]
+    command = [sys.executable, "-m", "cortex", "list", "--project", "user", "--limit", "100", "--json"]
+    with ana.at_work():
+        readers = [forked.Popen(command, stdout=subprocess.PIPE, env=dict(os.environ)) for _ in range(3)]
+        assert [len(json.loads(reader.communicate()[0])["facts"]) for reader in readers] == [stored] * 3
+    assert not is_shared(ana, "habit")
+    assert ana.ask("verify")["ok"]
+
+
+@pytest.mark.slow
+def test_upgraded_device_keeps_its_choice_to_share(ana: Teammate, node: Node) -> None:
+    run_earlier(ana, "store", PERSONAL)
+    run_earlier(ana, "hub", "set", node.url, "--key", node.key, "--share-user")
+    ana.store("I prefer tabs")
+    sync(ana)
+    assert has_text(node.db, PERSONAL)
+    assert has_text(node.db, "I prefer tabs")
+
+
+@pytest.mark.slow
+def test_upgrade_erases_nothing_that_a_hub_has(ana: Teammate, node: Node) -> None:
+    run_earlier(ana, "hub", "set", node.url, "--key", node.key, "--share-user")
+    run_earlier(ana, "store", PERSONAL)
+    run_earlier(ana, "hub", "sync")
+    run_earlier(ana, "store", "I prefer tabs")
+    ana.variables |= {"CORTEX_HUB_URL": node.url, "CORTEX_HUB_KEY": node.key}  # such a device never chose to share
+    sync(ana)
+    assert list_personal(ana) == [PERSONAL, "I prefer tabs"]
+    assert has_text(node.db, PERSONAL)
+    assert not has_text(node.db, "I prefer tabs")
