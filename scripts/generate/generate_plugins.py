@@ -73,7 +73,6 @@ def build_registry_entry() -> dict[str, Any]:
         {"name": "CORTEX_PROJECT", "description": "The project. Default: detected from the working folder."},
         {"name": "CORTEX_URL", "description": "The URL of a team server to use instead of the local database."},
         {"name": "CORTEX_KEY", "description": "The API key for that server.", "isSecret": True},
-        {"name": "CORTEX_MCP_STRICT", "description": "Refuse the tools that are not listed.", "default": "on"},
     ]
     package = {
         "registryType": "pypi",

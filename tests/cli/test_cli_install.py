@@ -320,7 +320,7 @@ def remembers_in(home: Path) -> list[str]:
     """What Cursor gives to its server, and to its hooks."""
     entry = json.loads((home / ".cursor/mcp.json").read_bytes())["mcpServers"]["cortex"]
     hooks = json.loads((home / ".cursor/hooks.json").read_bytes())["hooks"]
-    given = {name: value for name, value in entry["env"].items() if name not in {"CORTEX_AGENT", "CORTEX_MCP_STRICT"}}
+    given = {name: value for name, value in entry["env"].items() if name != "CORTEX_AGENT"}
     return [
         " ".join(f"--{name.removeprefix('CORTEX_').lower()} {value}" for name, value in given.items()),
         *{hook["command"].partition(f"{event} ")[2] for event, [hook] in hooks.items()},

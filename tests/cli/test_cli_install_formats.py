@@ -365,7 +365,7 @@ def test_print_writes_nothing(home: Path) -> None:
     refused = run(["install", "--print", "--hooks", "--json"])
 
     assert [sys.executable, "memory,code"] == [usual["command"], usual["args"][-1]]
-    assert usual["env"] == {"CORTEX_MCP_STRICT": "on", "CORTEX_PROJECT": "shop"}
+    assert usual["env"] == {"CORTEX_PROJECT": "shop"}
     assert sys.executable == yaml.safe_load(goose)["extensions"]["cortex"]["cmd"]
     assert str(home / FILES["goose"]) in note.decode()
     assert [entry["path"] for entry in entries] == [str(home / "work/.zed/settings.json")]

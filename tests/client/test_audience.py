@@ -368,7 +368,7 @@ def test_preference_ends_a_fact_of_the_team_only_once_it_is_shared(laptop, agent
 
     reply = agent.text("cortex_store", {"content": PUSHING, "type": "preference", "replaces": [rule.id]})
 
-    assert "stays on the server" in reply
+    assert "others still get" in reply
     assert list_briefed(cy) == {rule.content}
     assert f"Once shared, it replaces {rule.id[-8:]}" in list_unshared(laptop)[0]["why"]
     decide(laptop, list_unshared(laptop)[0], "share")
@@ -472,7 +472,7 @@ def test_replacement_in_an_outage_takes_effect_when_it_is_shared(laptop, agent, 
 
     decide(laptop, list_unshared(laptop)[0], "share")
 
-    assert "stays on the server" in reply
+    assert "others still get" in reply
     assert [(fact.content, fact.type) for fact in cy.list_facts()] == [(INVOICES, "decision")]
 
 

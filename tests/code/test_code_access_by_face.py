@@ -108,17 +108,16 @@ def test_mcp_client_queries_its_current_folder(repository: Repository, tmp_path:
     assert "second" in there
 
 
-def test_legacy_tools_work_unlisted_in_a_new_workspace(repository: Repository, tmp_path: Path) -> None:
+def test_tools_default_to_a_new_workspace(repository: Repository, tmp_path: Path) -> None:
     root = tmp_path / "new"
+    variables = {"CLAUDE_PROJECT_DIR": str(repository.root), "CORTEX_MCP_TOOLS": "all", **INLINE}
 
-    with connect_client(tmp_path / "home", CLAUDE_PROJECT_DIR=str(repository.root), **INLINE) as client:
+    with connect_client(tmp_path / "home", **variables) as client:
         client.call("cortex.workspace.create", {"name": "new", "root_path": str(root), "workspace_type": "python"})
         Repository(root, repository.home, git=False).write({"a.py": "def fresh(): pass"})
         units = client.text("cortex.code.list_units", {"path": "/a.py"})
-        other = client.ask("tools/call", {"name": "cortex_code_callers", "arguments": {}})
 
     assert "fresh" in units
-    assert "Unknown tool" in other["error"]["message"]
 
 
 def call_over_http(url: str, key: str, tool: str, **arguments: str) -> str:
@@ -145,7 +144,7 @@ def test_a_key_reaches_only_registered_workspaces_of_its_projects(repository: Re
         )
 
     assert "not_found" in unregistered
-    assert "forbidden" in refused
+    assert "Unknown tool" in refused
     assert "charge" in seen
     assert "not_found" in hidden
 

@@ -105,13 +105,3 @@ def test_earlier_install_is_offered_the_shell_hook_and_gets_it() -> None:
     assert group["matcher"] == "Bash|PowerShell"
     assert "before shell commands" in " ".join(report.decode().split())
     assert json.loads(file.read_text())["hooks"]["PreToolUse"] == [group]
-
-
-def test_entry_of_an_earlier_release_becomes_binding() -> None:
-    file = Path.home() / ".claude.json"
-    entry = {"command": "cortex", "args": ["mcp", "start"], "env": {"CORTEX_AGENT": "claude-code@laptop"}}
-    file.write_text(json.dumps({"mcpServers": {"cortex": entry}}))
-
-    cortex("install --client claude-code")
-
-    assert json.loads(file.read_text())["mcpServers"]["cortex"]["env"]["CORTEX_MCP_STRICT"] == "on"

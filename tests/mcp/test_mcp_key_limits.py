@@ -13,9 +13,6 @@ from network_clients import ACCEPT_HEADER, address, begin_session, headers, sess
 from cortex.dispatch.catalog import OPERATIONS
 from nodes import Node
 
-# Tools that can be called without being listed, with valid arguments.
-UNLISTED = {"cortex_workspace_create": {"name": "shop"}, "cortex_vfs_create_file": {"path": "a.txt", "content": "a"}}
-
 
 def create_key(node: Node, **fields: Any) -> str:
     return str(httpx2.post(f"{node.url}/v1/keys", json=fields, headers=headers(node.key), timeout=60).json()["secret"])
@@ -66,12 +63,7 @@ def test_every_tool_refuses_a_key_of_the_next_lower_scope(shared_node: Node, nee
         assert len(titles) == len(names) > 0
         async with session(shared_node, "http", secret, query="?tools=all") as client:
             for name in names:
-                if name in UNLISTED:
-                    result = await client.call_tool(name, UNLISTED[name])
-                    assert result.is_error is True
-                    assert f"needs the scope '{needed}'" in result.model_dump_json()
-                else:
-                    with pytest.raises(Exception, match="Unknown tool"):
-                        await client.call_tool(name, {})
+                with pytest.raises(Exception, match="Unknown tool"):
+                    await client.call_tool(name, {})
 
     asyncio.run(run())

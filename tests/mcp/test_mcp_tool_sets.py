@@ -1,4 +1,4 @@
-"""A chosen tool set is binding on every transport, and the entries that Cortex writes choose one."""
+"""A server runs only the tools that it lists, on every transport."""
 
 import asyncio
 import json
@@ -40,7 +40,7 @@ def choose_in_config(folder: Path, tool_sets: str) -> None:
 
 @pytest.mark.parametrize("has_node", [False, True])
 @pytest.mark.parametrize("choice", ["flag", "variable", "config", "none"])
-def test_only_a_chosen_set_refuses_unlisted_tools(tmp_path: Path, choice: str, has_node: bool) -> None:
+def test_unlisted_tools_are_refused(tmp_path: Path, choice: str, has_node: bool) -> None:
     code = run_command("mcp", "start", *(["--tools", "memory"] if choice == "flag" else []))
     variables: dict[str, Any] = {"CORTEX_MCP_TOOLS": "memory"} if choice == "variable" else {}
     with ExitStack() as stack:
@@ -50,12 +50,12 @@ def test_only_a_chosen_set_refuses_unlisted_tools(tmp_path: Path, choice: str, h
             choose_in_config(tmp_path, "memory")
         client = stack.enter_context(connect_client(tmp_path, code=code, CORTEX_CODE_WORKER="off", **variables))
 
-        assert list_refused(client) == ([] if choice == "none" else list(UNLISTED))
+        assert list_refused(client) == list(UNLISTED)
 
 
 def test_refusal_says_how_to_get_the_tool_and_writes_nothing(tmp_path: Path) -> None:
     arguments = {"name": "shop", "root_path": str(tmp_path / "shop")}
-    with connect_client(tmp_path, CORTEX_MCP_TOOLS="memory", CORTEX_MCP_STRICT="off") as client:
+    with connect_client(tmp_path) as client:
         reply = client.ask("tools/call", {"name": "cortex_workspace_create", "arguments": arguments})
 
     assert "`cortex mcp start --tools memory,all` or the setting `mcp.tools`" in reply["error"]["message"]
@@ -93,15 +93,16 @@ async def expect_refusal(node: Node, transport: str, query: str) -> set[str]:
 
 
 @pytest.mark.parametrize("transport", TRANSPORTS)
-def test_set_in_the_url_is_binding(shared_node: Node, transport: str) -> None:
-    asyncio.run(expect_refusal(shared_node, transport, "?tools=memory"))
+@pytest.mark.parametrize("query", ["", "?tools=memory"])
+def test_network_client_is_refused_unlisted_tools(shared_node: Node, transport: str, query: str) -> None:
+    asyncio.run(expect_refusal(shared_node, transport, query))
 
 
 def test_url_can_only_narrow_the_sets_that_a_server_chose(tmp_path: Path) -> None:
     with run_server(tmp_path, CORTEX_MCP_TOOLS="trust") as node:
         for transport in TRANSPORTS:
             offered = asyncio.run(expect_refusal(node, transport, ""))
-            assert asyncio.run(expect_refusal(node, transport, "?tools=all&strict=off")) == offered
+            assert asyncio.run(expect_refusal(node, transport, "?tools=all")) == offered
             assert asyncio.run(expect_refusal(node, transport, "?tools=memory")) < offered
         refused = httpx2.post(address(node, "http", "?tools=code"), headers=headers(node.key) | ACCEPT_HEADER, json={})
 

@@ -25,10 +25,10 @@ from cortex.cli.output.renderers import render_result
 from cortex.cli.progress import show_progress
 from cortex.client.opening import open_routed_app
 from cortex.dispatch.catalog import BY_REQUEST, find_output
+from cortex.dispatch.confinement import act_as_agent
 from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
-from cortex.memory.admission.policy import has_reviewed
-from cortex.memory.model import KNOWN_TYPES, PRIVATE_NOTE, StoredFact
+from cortex.memory.model import KNOWN_TYPES, StoredFact
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Context
 from cortex.ops.node_state.code_files import has_only_code
@@ -97,7 +97,6 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
             [
                 *_note_searched_project(settings, operation, request, result),
                 *_note_new_project(options, request, result),
-                *note_shared_user_fact(settings, result),
                 *(_note_known_facts(settings, cast("Briefing", result), project) if step == "recall" else ()),
             ]
         )
@@ -328,26 +327,14 @@ def _note_new_project(options: Globals, request: Request[Any], result: Struct) -
     return [f"{terminal.one_line(result.project)} is a new project{hint}"]
 
 
-def note_shared_user_fact(settings: Settings, result: Struct) -> list[str]:
-    """Warn if a fact that looks personal went to a server."""
-    is_personal = isinstance(result, StoredFact) and result.project == USER and PRIVATE_NOTE not in result.notes
-    if settings.url is None or not is_personal:
-        return []
-    advice = "run `cortex private enable` to keep new personal facts on this machine"
-    return [f"warning: the server's project `user` is shared, so your whole team can read this fact; {advice}"]
-
-
 def _run_on_database(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
 ) -> Struct:
     if request.opens(operation.file) != "unused":  # the database works in threads
         sandbox.check_event_loop()
     with _open_context(request.opens(operation.file), settings, project) as opened:
-        caller = replace(opened.caller, at_terminal=terminal.is_interactive(), shell_agent=find_shell_agent())
-        # Without reviewed projects, an agent may tidy its user's own memory as that user.
-        if caller.shell_agent and opened.database is not None and opened.database.read_blocking(has_reviewed):
-            caller = replace(caller, actor=settings.agent or caller.shell_agent, for_model=True)
-        context = replace(opened, emit=stream.emit, caller=caller)
+        caller = replace(opened.caller, at_terminal=terminal.is_interactive())
+        context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
         try:
             return _run(context, operation, request)
         except Locked as error:

@@ -1,10 +1,11 @@
-"""Confines a caller to the project of one user of an application, or keeps it out of all such projects."""
+"""Narrows a caller's permissions: to one user of an application, to none of them, or to a contributor's."""
 
 from dataclasses import replace
 
 from cortex.base.user_projects import is_user_project
-from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.admission.policy import has_reviewed
 from cortex.ops.context import Context, PrivateHandle
+from cortex.ops.operation import Operation
 
 _NO_PRIVATE_DATABASE = PrivateHandle()
 
@@ -27,9 +28,26 @@ def hide_app_users(ctx: Context) -> Context:
     """Return the context without the projects of an application's users, unless it is a user's."""
     if is_user_project(ctx.caller.project):
         return ctx
-    grant = ctx.caller.grant
-    reach = ProjectAccess(grant.reach.patterns, grant.reach.prefix, grant.reach.hidden, hides_app_users=True)
-    return replace(ctx, caller=replace(ctx.caller, grant=replace(grant, reach=reach)))
+    return replace(ctx, caller=replace(ctx.caller, grant=ctx.caller.grant.hide_app_users()))
+
+
+def act_as_agent(ctx: Context, shell_agent: str | None) -> Context:
+    """Return the owner's context for a command that runs in this agent's shell, or in a person's for None."""
+    caller = replace(ctx.caller, shell_agent=shell_agent)
+    # Without reviewed projects, an agent may tidy its user's own memory as that user.
+    if shell_agent and ctx.database is not None and ctx.database.read_blocking(has_reviewed):
+        caller = replace(caller, actor=ctx.settings.agent or shell_agent, for_model=True)
+    return replace(ctx, caller=caller)
+
+
+def lower_agent(ctx: Context, operation: Operation) -> Context:
+    """Return the context in which a maintainer's agent writes as a contributor. It keeps the MCP tools for files."""
+    caller = ctx.caller
+    if not (caller.for_model or caller.face == "mcp") or caller.grant.key is None or not caller.grant.allows("admin"):
+        return ctx
+    if operation.effect == "read" or (operation.runs_on == "machine" and operation.mcp is not None):
+        return ctx
+    return replace(ctx, caller=replace(caller, grant=replace(caller.grant, scope="write", is_lowered=True)))
 
 
 def _is_confined(ctx: Context, project: str) -> bool:

@@ -14,7 +14,7 @@ from cortex.base import limits, metrics, tracing
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.dispatch.confinement import confine
+from cortex.dispatch.confinement import confine, lower_agent
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Internal, Invalid
@@ -34,6 +34,7 @@ async def invoke(ctx: Context, operation: Operation, request: Struct, *, decoded
     Pass `decoded` if the request was just decoded as this operation's type. The type checks are then skipped.
     """
     result = "internal"
+    ctx = lower_agent(ctx, operation)
     acting = ACTING_KEY.set(ctx.caller.grant.key)
     grant = ACTING_GRANT.set(ctx.caller.grant)
     writer = ACTING_WRITER.set(partial(ctx.caller.describe_writer, is_publishing=operation.access.publishes))

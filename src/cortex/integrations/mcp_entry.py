@@ -21,8 +21,6 @@ STARTUP_WAIT_MS = 5_000
 _WAIT_LINE_END = f" = {STARTUP_WAIT_MS}  # cortex: wait for its tools before the first request"
 _START: list[Json] = ["mcp", "start"]
 _AGENT = "CORTEX_AGENT"
-# This makes the configured tool sets binding. `--tools` would too, but would override later changes of `mcp.tools`.
-_STRICT: dict[str, Json] = {"CORTEX_MCP_STRICT": "on"}
 # The server reads its client's folder from this variable.
 _FOLDER = "WORKSPACE_FOLDER_PATHS"
 _USUAL_NAMES = ("command", "args", "env")
@@ -203,7 +201,7 @@ def _build_entry(old: Json, launch: LaunchCommand, fields: Mapping[str, Json]) -
     if launch.folder is not None:
         variables[_FOLDER] = str(launch.folder)
     agent: dict[str, Json] = {_AGENT: launch.agent} if launch.agent else {}
-    entry["env"] = {**_STRICT, **get_members(existing.get("env")), **agent, **variables}
+    entry["env"] = {**get_members(existing.get("env")), **agent, **variables}
     return entry
 
 

@@ -60,7 +60,7 @@ async def call(session: ClientSession, offered: Mapping[str, Operation], calling
     """Run a valid `tools/call` request. An unknown tool is a protocol error, and other failures are error results."""
     asked_name: str = calling.params["name"]
     tool_name = tools.normalize_tool_name(asked_name)
-    operation = offered.get(tool_name) or tools.find_unlisted(tool_name, session.settings)
+    operation = offered.get(tool_name)
     if operation is None:
         names = ", ".join(lists.format_tool_name(name, session.settings) for name in offered)
         advice = tools.explain_missing_set(tool_name, session.settings)

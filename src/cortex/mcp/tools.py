@@ -74,22 +74,10 @@ def _load_tool(tool_name: str) -> Operation:
     return next(each for each in catalog.load_module_operations(module) if each.mcp and each.tool_name == tool_name)
 
 
-def find_unlisted(tool_name: str, settings: Settings) -> Operation | None:
-    """Find a tool that can be called even if it is not listed. Permission is checked when it runs."""
-    if tool_name not in _read_whole_table() or (settings.mcp_strict == "on" and _find_missing_set(tool_name, settings)):
-        return None
-    operation = _load_tool(tool_name)
-    return operation if operation.mcp and operation.mcp.is_always_callable else None
-
-
-def _find_missing_set(tool_name: str, settings: Settings) -> str | None:
-    preset, _ = _read_whole_table().get(tool_name, (None, None))
-    return None if preset in list_offered_presets(settings) else preset
-
-
 def explain_missing_set(tool_name: str, settings: Settings) -> str:
     """Return sentences on how to get a tool of a set that is not offered. For any other name, return nothing."""
-    if (preset := _find_missing_set(tool_name, settings)) is None:
+    preset, _ = _read_whole_table().get(tool_name, (None, None))
+    if preset is None or preset in list_offered_presets(settings):
         return ""
     return (
         f"It is in the tool set `{preset}`, which this server does not offer. The user can add that set with "

@@ -96,8 +96,9 @@ class Caller:
         from cortex.memory.admission.writers import ProjectWriter  # most databases have only open projects
 
         grant = self.grant
+        is_admin = grant.allows("admin")
         return ProjectWriter(
-            grant.person_id, grant.key_name, grant.allows("admin"), self.is_model, self.is_person, is_publishing
+            grant.person_id, grant.key_name, is_admin, self.is_model, self.is_person, is_publishing, self.for_model
         )
 
     def describe(self) -> str:
@@ -164,6 +165,8 @@ class PrivateHandle:
         # The open file. If the path leads to another, writes would go to a file that no other process reads.
         self._inode: int | None = None
         self._opening = threading.Lock()
+        # The newest revision of `user` in the shared database that this process has checked for facts to move.
+        self.checked_revision = 0
 
     def exists(self) -> bool:
         """Check the disk on every call, so that a running server notices when the database is created or lost."""
@@ -186,8 +189,7 @@ class PrivateHandle:
 
     async def keeps_user(self) -> bool:
         if not self.exists():
-            loss = self.find_loss()
-            return loss is not None and loss.record.keeps_user
+            return self._settings is not None and private_record.keeps_user(self._settings)
         return await (await self.open()).database.read(has_private_user_project)
 
     async def keeps_episodes(self) -> bool:

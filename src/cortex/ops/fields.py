@@ -246,7 +246,9 @@ def check_filters(request: Any) -> None:
 def narrow_reach(reach: ProjectAccess, request: object) -> ProjectAccess:
     """Return the accessible projects under the request's prefix, if it has one."""
     prefix = getattr(request, "project_prefix", None)
-    return reach if prefix is None else ProjectAccess(reach.patterns, prefix, reach.hidden)
+    if prefix is None:
+        return reach
+    return ProjectAccess(reach.patterns, prefix, reach.hidden, hides_app_users=reach.hides_app_users)
 
 
 def narrow_filters(wide: Filters, request: Any) -> Filters:

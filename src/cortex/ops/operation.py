@@ -104,8 +104,6 @@ class Tool(Struct, frozen=True):
     destructive: bool = False
     idempotent: bool = False
     hidden: tuple[str, ...] = ()
-    # True if it can be called without being listed, unless `mcp.strict` is on. CORTEX 4's clients list no tools first.
-    is_always_callable: bool = False
     # True if a model may also pass `limit`, although the request has only a token budget.
     takes_limit: bool = False
     # Its effect on the workspace that the client's later requests use by default.

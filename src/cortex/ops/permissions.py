@@ -58,6 +58,8 @@ class Permissions:
     sign_in: SignIn | None = None
     # Set if the caller may only read some projects. `reach` includes those, and is then always limited.
     mixed: MixedAccess | None = None
+    # True if the credential has the scope admin, but an agent uses it, so that `scope` is lowered.
+    is_lowered: bool = False
 
     def __post_init__(self) -> None:
         if self.sign_in is not None:
@@ -67,6 +69,10 @@ class Permissions:
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""
         self.check_project(project)
         return replace(self, reach=ProjectAccess((project,)), is_user_view=True)
+
+    def hide_app_users(self) -> Permissions:
+        reach = ProjectAccess(self.reach.patterns, self.reach.prefix, self.reach.hidden, hides_app_users=True)
+        return replace(self, reach=reach)
 
     @property
     def is_owner(self) -> bool:
@@ -91,8 +97,8 @@ class Permissions:
 
     @property
     def erases_only_for(self) -> str | None:
-        """The id of the person whose text is the only text that the caller may erase, or None if there is no limit."""
-        return None if self.allows("admin") else self.person_id
+        """The person whose text is the only text that the caller may erase, or None if there is no limit."""
+        return None if self.allows("admin") else self.person
 
     @property
     def has_all_projects(self) -> bool:
@@ -111,10 +117,14 @@ class Permissions:
     @property
     def credential(self) -> str:
         """The caller's credential, as error messages name it."""
+        if self.is_lowered:
+            return "an agent"
         return "this API key" if self.sign_in is None else "this sign-in"
 
     def advise_asking(self, access: str) -> str:
         """Return a hint on how to get more access, such as "for all projects" or "to write there"."""
+        if self.is_lowered:
+            return "ask the user to run the command in their own terminal"
         if self.sign_in is None:
             return f"ask for an API key {access}"
         return f"sign in again {access}, if the server's admin allows you that"
@@ -136,6 +146,10 @@ class Permissions:
             return
         if self.is_user_view:
             raise Forbidden(f"a user's view has no access to the project {name!r}", "leave the project out")
+        if self.reach.hides_app_users and is_user_project(name):
+            raise Forbidden(
+                f"{self.credential} has no access to an application's users", self.advise_asking("for their projects")
+            )
         if self.sign_in is not None and name in USER_SPELLINGS:
             raise Forbidden(
                 "this team server has no personal memory: the project `user` is not available with a sign-in",

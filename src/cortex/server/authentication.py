@@ -11,6 +11,7 @@ from cortex.app import App, sanitize_actor_name
 from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
 from cortex.memory.activity.client_names import KNOWN_CLIENTS, is_client_agent
+from cortex.memory.projects import private_record
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
@@ -23,6 +24,9 @@ from cortex.settings import project_detection
 CALLERS_MAX = 1_000
 
 Headers = Mapping[str, str]
+
+# The default project of API keys if the server runs in the home folder, whose project is private.
+SHARED_DEFAULT_PROJECT = "default"
 
 # The database's owner, authenticated by a secret that only the owner can read.
 _OWNER = ApiKeyAccess("owner", EVERYTHING, None)
@@ -104,6 +108,9 @@ class Authenticator:
 
     def _create_context(self, admitted: ApiKeyAccess, agent: str, project: str, face: str) -> Context:
         own = replace(self._app.context.caller, project=self._own_project)
+        is_key = admitted is not _OWNER
+        if is_key and own.project == project_detection.USER and private_record.keeps_user(self._app.context.settings):
+            own = replace(own, project=SHARED_DEFAULT_PROJECT)
         caller = create_caller(own, admitted, unquote(agent), unquote(project), face)
         return confine(replace(self._app.context, caller=caller))
 

@@ -278,7 +278,7 @@ SETTINGS: tuple[Setting, ...] = (
             "Whether a fact with personal data is stored with a warning, or refused."),
     Setting("mcp.tools", "config", value_types.PRESETS, ("memory",), "The tool sets that the MCP server offers."),
     Setting("mcp.strict", "config", value_types.SWITCH, "off",
-            "Whether the MCP server refuses every tool outside its sets. Setting `mcp.tools` always turns it on."),
+            "Whether a network client's URL can only narrow the tool sets. Setting `mcp.tools` always turns it on."),
     Setting("mcp.tool_names", "repository", value_types.STYLE, "underscore",
             "Whether tools are named like `cortex_search` or `cortex.search`."),
     Setting("mcp.result_tokens", "repository", value_types.RESULT_TOKENS, 4_000,

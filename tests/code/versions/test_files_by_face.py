@@ -17,7 +17,7 @@ from nodes import run_server
 
 
 @pytest.mark.parametrize("separator", [".", "_"])
-def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separator):
+def test_specified_workflow_runs_over_mcp(tmp_path, separator):
     source = "/// Add two numbers.\npub fn add(a: i32, b: i32) -> i32 { a + b }\n"
     calls = {
         "cortex.workspace.create": {
@@ -31,7 +31,7 @@ def test_legacy_workflow_runs_over_mcp_with_the_default_tools(tmp_path, separato
     }
 
     (tmp_path / "home").mkdir()
-    with connect_client(tmp_path / "home", CORTEX_CODE_WORKER="off") as client:
+    with connect_client(tmp_path / "home", CORTEX_MCP_TOOLS="all", CORTEX_CODE_WORKER="off") as client:
         *_, units, found = (client.text(name.replace(".", separator), given) for name, given in calls.items())
 
     assert "add" in units
@@ -118,10 +118,10 @@ def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository
             partial(call_over_http, node.url, key, "cortex.vfs.create_file", content="x") for key in keys
         )
         for key in keys:
-            assert "forbidden" in call_over_http(
+            assert "Unknown tool" in call_over_http(
                 node.url, key, "cortex.workspace.create", name="x", root_path=str(outside)
             )
-        assert "forbidden" in reader(path="no")
+        assert "Unknown tool" in reader(path="no")
         assert "not_found" in other(path="no", workspace="shop")
         assert "not_found" in writer(path="no", tree=str(outside))
         assert "not_found" in writer(path="no", workspace=str(outside))

@@ -44,7 +44,6 @@ def start(
     """
     options = {
         "mcp_tools": ("--tools", tools),
-        "mcp_strict": ("--plugin", "on" if plugin else None),
         "mcp_port": ("--port", port),
         "serve_host": ("--host", host),
         "edge_mode": ("--edge-mode", "on" if edge_mode else None),

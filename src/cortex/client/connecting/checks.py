@@ -7,6 +7,7 @@ from contextlib import closing, suppress
 
 from msgspec import structs
 
+from cortex.base.system.agent_shell import find_shell_agent
 from cortex.base.user_projects import is_user_project
 from cortex.client.client import Client
 from cortex.client.headers import find_sign_in
@@ -121,7 +122,7 @@ def open_client(settings: Settings, connection: Connection, project: str) -> Cli
     """Open a client for a project that may not be bound yet. The current folder may be another's, so it is not used."""
     bound = apply_connection(settings, connection)
     uploading = structs.replace(bound, is_connection=False, is_connecting=True, project=project)
-    return Client(uploading, settings.home, face="cli")
+    return Client(uploading, settings.home, face="cli", shell_agent=find_shell_agent())
 
 
 def open_sign_in(settings: Settings, connection: Connection) -> SavedSignIn:

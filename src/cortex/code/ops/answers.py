@@ -48,7 +48,7 @@ OPERATIONS = (
         questions.ListUnits,
         http="GET /v1/code/units",
         positional=("path",),
-        mcp=Tool("all", "List symbols", is_always_callable=True),
+        mcp=Tool("all", "List symbols"),
         output=_TEXT,
     ),
 )

@@ -66,7 +66,7 @@ async def search_code(ctx: Context, request: SearchCode) -> CodeHits:
     "search.semantic",
     method="search_semantic",
     positional=("query",),
-    mcp=Tool("all", "Semantic code search", hidden=_HIDDEN, is_always_callable=True),
+    mcp=Tool("all", "Semantic code search", hidden=_HIDDEN),
     http=("POST /v1/code/semantic",),
     example={"query": "retry a failed payment"},
 )

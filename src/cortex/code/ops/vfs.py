@@ -28,7 +28,7 @@ OPERATIONS = (
         jobs.CreateFile,
         cli=(Cli("vfs create PATH CONTENT", stdin="content", stdin_encoding="encoding", also=("content",)),),
         http="POST /v1/vfs/create",
-        mcp=Tool("all", "Create a file", is_always_callable=True),
+        mcp=Tool("all", "Create a file"),
         output=output.WRITTEN,
     ),
     declare(

@@ -27,7 +27,7 @@ OPERATIONS = (
         jobs.CreateWorkspace,
         cli=(Cli("workspace create NAME [ROOT_PATH]", rename={"workspace_type": "type"}, also=("root_path",)),),
         http="POST /v1/workspaces",
-        mcp=Tool("all", "Create a workspace", idempotent=True, is_always_callable=True, default_workspace="set"),
+        mcp=Tool("all", "Create a workspace", idempotent=True, default_workspace="set"),
         output=Output(output.format_workspace),
         example={"name": "shop", "root_path": "/srv/shop", "workspace_type": "python"},
         scope="admin",

@@ -192,7 +192,7 @@ def _import(config: Settings, due: list[FollowedSource], folder: Path, is_awaite
     from cortex.settings.embedder_consent import restrict_embedder
 
     async def refresh_all() -> None:
-        async with open_access(restrict_embedder(config), folder) as access:
+        async with open_access(restrict_embedder(config), folder, is_hook=True) as access:
             if await refresh.refresh_sources(access, due, is_for_hook=is_awaited):
                 error_log.write_line(config.home, "some followed files were not imported; the next search tries again")
 

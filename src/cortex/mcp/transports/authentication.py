@@ -26,7 +26,7 @@ from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import Permissions
 from cortex.server.authentication import Authenticator
-from cortex.server.headers import AGENT, FOLDER, FORMER_PROJECTS, PROJECT, decode_headers, is_local
+from cortex.server.headers import AGENT, FOLDER, PROJECT, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.project_detection import check_name
 from cortex.settings.value_types import RawSetting
@@ -42,7 +42,7 @@ INCOMING = "cortex.incoming"
 _URL_SETTINGS = {
     setting.key.removeprefix("mcp."): setting
     for setting in SETTINGS
-    if setting.key in {"mcp.tools", "mcp.strict", "mcp.tool_names", "mcp.result_tokens", "mcp.structured"}
+    if setting.key in {"mcp.tools", "mcp.tool_names", "mcp.result_tokens", "mcp.structured"}
 }
 
 
@@ -122,7 +122,7 @@ class ApiKeyAuthenticator:
         headers = decode_headers(scope["headers"])
         admitted = self._authenticator.admit(headers)
         server_settings = self._app.context.settings
-        settings = _apply_url_settings(server_settings, scope["query_string"], is_proxy=CONNECTION_HEADER in headers)
+        settings = _apply_url_settings(server_settings, scope["query_string"])
         # The owner's clients choose for themselves, as they do if no server is running.
         if server_settings.mcp_strict == "on" and not admitted.grant.is_owner:
             settings = _limit_tool_sets(settings, server_settings)
@@ -196,7 +196,6 @@ class ApiKeyAuthenticator:
             Path(folder) if folder else None,
             default_project,
             here=is_local(scope, headers),
-            former=headers.get(FORMER_PROJECTS, ""),
         )
 
 
@@ -212,7 +211,7 @@ def _read_url_project(query: bytes) -> str | None:
     return None if name is None else check_name(name)
 
 
-def _apply_url_settings(settings: Settings, query: bytes, *, is_proxy: bool) -> Settings:
+def _apply_url_settings(settings: Settings, query: bytes) -> Settings:
     if not query:
         return settings
     overrides: dict[str, Any] = {}
@@ -222,9 +221,6 @@ def _apply_url_settings(settings: Settings, query: bytes, *, is_proxy: bool) -> 
             if parsed is None:
                 raise Invalid(f"invalid {name} in the URL: {value[:60]!r}", f"use {setting.kind.accepts}")
             overrides[setting.name] = parsed
-    # A proxy always names its sets, even the default ones. It passes `strict` if the user chose them.
-    if "mcp_tools" in overrides and not is_proxy:
-        overrides["mcp_strict"] = "on"
     return structs.replace(settings, **overrides)
 
 
@@ -237,7 +233,7 @@ def _limit_tool_sets(client: Settings, server: Settings) -> Settings:
             f"this server does not offer the tool set {','.join(client.mcp_tools)}",
             f"use {','.join(server.mcp_tools)}, or ask its operator to change `mcp.tools`",
         )
-    return structs.replace(client, mcp_tools=tool_sets, mcp_strict="on")
+    return structs.replace(client, mcp_tools=tool_sets)
 
 
 class OpenConnections:

@@ -17,6 +17,8 @@ class ProjectWriter(NamedTuple):
     is_maintainer: bool
     # True if the running operation imports files.
     is_publishing: bool = False
+    # True if an agent chose the request, unlike a hook, which imports only the files that a person has set up.
+    is_for_model: bool = False
     # Set while the server admits a proposal on its own authority, for votes or for a checker.
     admitter: str | None = None
 
@@ -26,13 +28,16 @@ class ProjectWriter(NamedTuple):
 
     def may_publish(self, tx: Tx, project: str) -> bool:
         """Check whether the caller's files are admitted. A server cannot check that they come from the team's git."""
-        if self.is_admin or not policy.is_reviewed(tx, project):
+        if not policy.is_reviewed(tx, project):
             return True
-        return self.person_id is None and self.key_name in policy.list_publishers(tx, project)
+        return not self.is_for_model and self._is_publisher(tx, project)
+
+    def _is_publisher(self, tx: Tx, project: str) -> bool:
+        return self.is_admin or (self.person_id is None and self.key_name in policy.list_publishers(tx, project))
 
     def may_review(self, tx: Tx, project: str) -> bool:
         """Check whether the person can probably review, since a maintainer may give their agents only `write`."""
-        if self.is_admin or (self.person_id is None and self.key_name in policy.list_publishers(tx, project)):
+        if self._is_publisher(tx, project):
             return True
         query = "SELECT 1 FROM oauth_grant JOIN api_key USING (id) WHERE person_id = ? AND scope = 'admin' LIMIT 1"
         return tx.execute(query, (self.person_id,)).fetchone() is not None

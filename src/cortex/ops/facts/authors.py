@@ -8,12 +8,14 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.result import Result
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger import attribution, chain
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
+from cortex.memory.gate.audience import OWNER, name_person
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
-from cortex.ops.agent_names import is_agent_of
 from cortex.ops.context import Context
 
 
@@ -60,32 +62,39 @@ def find_person(tx: Tx, fact: Fact) -> str | None:
     return key.name if key is not None and key.person is not None else None
 
 
-def require_own_text(tx: Tx, person_id: str | None, fact_ids: Iterable[str]) -> None:
+def require_own_text(tx: Tx, person: str | None, fact_ids: Iterable[str]) -> None:
     """Raise Forbidden if erasing these facts would erase text that the person did not write. None may erase any."""
-    if person_id is None:
+    if person is None:
         return
     for fact_id in fact_ids:
-        if _has_others_text(tx, person_id, fact_id):
+        # A user's facts belong to the application, whichever of its API keys wrote them.
+        is_users = is_user_project(str(query_value(tx, PROJECT_OF_FACT, (fact_id,))))
+        if not is_users and _has_others_text(tx, person, fact_id):
             raise Forbidden(
                 f"cannot erase fact {shorten_id(fact_id)}: someone else wrote or changed it, or explained a vote on it",
-                "revise or retract it instead, or ask an admin to erase it (with `cortex connect URL --admin`)",
+                "revise or retract it instead, or ask a maintainer to erase it in their own terminal",
             )
 
 
-def _has_others_text(tx: Tx, person_id: str, fact_id: str) -> bool:
+def _has_others_text(tx: Tx, person: str, fact_id: str) -> bool:
+    from cortex.ops.agents import vouching  # imported late: it loads the voting modules
+
     # A revision that only ends a replaced fact adds no text.
     entries: Any = tx.execute(
-        "SELECT l.origin, r.idx FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE r.fact_id = ?"
+        "SELECT l.origin, r.idx, t.actor FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
+        " JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx WHERE r.fact_id = ?"
         f" AND NOT EXISTS (SELECT 1 FROM revision AS same WHERE {SAME_STATEMENT} AND same.number < r.number)",
         (fact_id,),
     ).fetchall()
-    keys = (find_author_key(tx, origin, idx) for origin, idx in entries)
-    if any(key is None or key.person != person_id for key in keys):
+    keys = (find_author_key(tx, origin, idx) for origin, idx, _ in entries)
+    if any(person != (OWNER if key is None else name_person(key.person, key.name)) for key in keys):
         return True
-    voters = tx.execute(
-        "SELECT agent_id FROM vote_reason LEFT JOIN vote_ledger USING (event_id) WHERE fact = ?", (fact_id,)
-    )
-    return not all(is_agent_of(person_id, str(agent)) for (agent,) in voters.fetchall())
+    query = "SELECT agent_id FROM vote_reason LEFT JOIN vote_ledger USING (event_id) WHERE fact = ?"
+    voters = {agent for (agent,) in tx.execute(query, (fact_id,))} - {actor for _, _, actor in entries}
+    if not voters:
+        return False
+    holder = vouching.read_key_holder(tx, person) or vouching.read_signed_in(tx, person)
+    return not voters.issubset(vouching.list_agents(tx, holder))
 
 
 def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:

@@ -12,7 +12,7 @@ from cortex.base.result import Result
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import POLICY_SET
 from cortex.memory.admission import policy
@@ -186,30 +186,33 @@ async def set_project(ctx: Context, request: SetProject) -> ProjectPolicy:
     return structs.replace(result, projects=[each for each in result.projects if ctx.reach.includes(each.name)])
 
 
-async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> int | None:
-    """Make both names of a rename reviewed if one is. Return the number of facts that this admits, or None."""
+async def prepare_rename(ctx: Context, old: str, new: str, *, join: bool) -> None:
+    """Make both names of a rename reviewed if one is. Raises Conflict if that would admit an open project's facts."""
 
-    def decide(tx: Tx) -> Proposal[int | None]:
+    def decide(tx: Tx) -> Proposal[None]:
         # The rules are saved first, so the rename must be possible.
         projects.check_rename(tx, old, new, join=join)
         reviewed, other = (new, old) if policy.is_reviewed(tx, new) else (old, new)
         rule = build_rule(tx, ctx, other, "reviewed", policy.list_publishers(tx, reviewed))
         rule = structs.replace(rule, checker=policy.find_checker(tx, reviewed))
         rules = _extend_to_former_names(tx, rule, [old, new])
-        admitted = None
         if not policy.is_reviewed(tx, other):
+            if projects.has_facts(tx, other):
+                raise Conflict(
+                    f"cannot rename {old!r} to {new!r}: {reviewed} is reviewed, but the facts of {other} are not",
+                    f"check them, then run `cortex project set {other} --admit reviewed`",
+                )
             rules.append(rule)
-            admitted = _count_facts(tx, other, "reviewed", ctx.now()).facts if projects.has_facts(tx, other) else None
-        return Proposal(PolicyChanged(tuple(rules)), lambda tx, applied: admitted)
+        return Proposal(PolicyChanged(tuple(rules)), lambda tx, applied: None)
 
     if not await ctx.database.read(lambda tx: policy.is_reviewed(tx, old) or policy.is_reviewed(tx, new)):
-        return None
+        return
     require_maintainer(ctx, "rename a project from or to a reviewed name")
     if await ctx.database.read(device_policy.read_copied_rules):
         raise Forbidden("cannot rename a project from or to a reviewed name on a device", "rename it on the hub")
     if "*" in old + new or is_user_project(old) or is_user_project(new):
         raise Invalid(f"cannot rename {old!r} to {new!r}: one is reviewed, and the other cannot be", "use another name")
-    return await ctx.journal.commit_events(decide)
+    await ctx.journal.commit_events(decide)
 
 
 def _expand_rule(tx: Tx, rule: AdmissionRule) -> tuple[AdmissionRule, ...]:

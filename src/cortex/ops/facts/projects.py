@@ -44,9 +44,7 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
 
 
 class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
-    """A project after a rename. `admitted` counts the facts of an open project that are now in a reviewed one."""
-
-    admitted: int = 0
+    """A project after a rename."""
 
 
 def add_summaries[S: ProjectSummary](shared: S, private: ProjectSummary) -> S:
@@ -214,20 +212,15 @@ async def rename(ctx: Context, request: RenameProject) -> RenamedProject:
     join = request.join or is_deleted
     from cortex.ops.facts import project_policy  # listing projects does not need it
 
-    admitted = await project_policy.prepare_rename(ctx, old, new, join=join)
+    await project_policy.prepare_rename(ctx, old, new, join=join)
     facts = await ctx.journal.commit(ProjectRenamed(actor=ctx.caller.actor, at=ctx.now(), old=old, new=new, join=join))
-    if admitted is not None:
-        actor = project_policy.name_maintainer(ctx)
-        await ctx.journal.commit(project_policy.PolicyMarked(actor=actor, at=ctx.now(), projects=(new,)))
     if move_workspaces:
         await asyncio.to_thread(move_workspaces, ctx.settings.code_folder, old, new)
     await asyncio.to_thread(recent_sessions.rename_project, ctx.settings, old, new)
     filters = build_system_filters((new,))
     current = await ctx.database.read(lambda tx: gated.count(tx, filters, as_of=compute_effective_now(tx, ctx.now())))
     is_reviewed = await ctx.database.read(partial(policy.is_reviewed, project=new))
-    return RenamedProject(
-        name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed, admitted=admitted or 0
-    )
+    return RenamedProject(name=new, facts=facts, changed_at=ctx.now(), current_facts=current, reviewed=is_reviewed)
 
 
 async def _keep_read_only(ctx: Context, old: str, new: str) -> None:

@@ -12,7 +12,8 @@ from msgspec import structs
 from cortex.base import limits, times
 from cortex.base.project_patterns import MixedAccess
 from cortex.base.system import server_state
-from cortex.db.connect import Tx
+from cortex.base.user_projects import USER_PROJECT_GLOB
+from cortex.db.connect import Tx, query_value
 from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
@@ -95,9 +96,7 @@ class ApiKeyCache:
         if version is not None and version == read_at:
             return cached
         # The result is a list, because None means that the database could not be read.
-        matches = self._database.try_read_now(
-            lambda tx: _read_access(tx, hashed) or _read_token_access(tx, hashed, self._audience)
-        )
+        matches = self._database.try_read_now(partial(self._read, hashed=hashed))
         if matches is None:
             raise Unavailable("API keys cannot be looked up now", "try again", retry_after_ms=100)
         if not matches:
@@ -109,6 +108,23 @@ class ApiKeyCache:
             self._known.clear()
         self._known[hashed] = version, cached
         return cached
+
+    def _read(self, tx: Tx, hashed: bytes) -> list[ApiKeyAccess]:
+        matches = _read_access(tx, hashed) or _read_token_access(tx, hashed, self._audience)
+        return [replace(access, grant=_protect_app_users(tx, access.grant)) for access in matches]
+
+
+def _protect_app_users(tx: Tx, grant: Permissions) -> Permissions:
+    """Leave an application's users out of "all projects" for a person who is not a maintainer."""
+    if grant.allows("admin") or "*" not in (grant.reach.patterns or ["*"]):
+        return grant
+    if not query_value(tx, "SELECT 1 FROM project WHERE name GLOB ? LIMIT 1", (USER_PROJECT_GLOB,)):
+        return grant  # a limited caller's reads cost more
+    from cortex.ops.agents import vouching  # imported late: it loads the voting modules
+
+    # Programs and devices have API keys too, but `people add` also gives the holder a level of trust.
+    is_person = grant.person_id is not None or vouching.read_level(tx, vouching.read_caller(tx, grant)) is not None
+    return grant.hide_app_users() if is_person else grant
 
 
 class KeyAdmission:

@@ -3,6 +3,7 @@
 import asyncio
 import hashlib
 import secrets
+import unicodedata
 from typing import Annotated, Any
 
 import msgspec
@@ -240,10 +241,26 @@ def decide_creation(tx: Tx, key: ApiKey, hashed: bytes) -> KeysChanged:
     same_name = [old for old in read_records(tx, key.name) if old.name == key.name and old.revoked_at is None]
     if not all(has_expired(old.expires_at, key.created_at) for old in same_name):
         raise Conflict(f"an API key named {key.name!r} already exists", "revoke it first, or choose another name")
+    _refuse_other_spelling(tx, key.name)
     grant = (key.scopes[-1], encode_patterns(key.projects), key.agent, key.per_minute)
     record = ApiKeyRecord(key.id, key.name, hashed, *grant, key.created_at, key.created_by, None, key.expires_at)
     record = structs.replace(record, read_projects=encode_patterns(key.read_projects))
     return KeysChanged((*(structs.replace(old, revoked_at=key.created_at) for old in same_name), record))
+
+
+def _refuse_other_spelling(tx: Tx, name: str) -> None:
+    """Keep one person from becoming two, whose names differ only in letter case or in the encoding of accents."""
+    names = [str(stored) for (stored,) in tx.execute(f"SELECT name FROM api_key WHERE {IS_API_KEY}")]
+    similar = [other for other in names if _fold_name(other) == _fold_name(name)]
+    if similar and name not in similar:
+        raise Conflict(
+            f"cannot add {name!r}: it differs only in letter case or encoding from {similar[0]!r}",
+            "use that spelling for the same person, or another name for another person",
+        )
+
+
+def _fold_name(name: str) -> str:
+    return unicodedata.normalize("NFKD", name).casefold()
 
 
 class ApiKeys(Result, frozen=True, kw_only=True):

@@ -6,8 +6,8 @@ from typing import Annotated, Literal
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.base.system.http_post import is_loopback_url
-from cortex.db.connect import Tx, query_value
+from cortex.base.urls import is_loopback_url
+from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Invalid
 from cortex.memory.gate.audience import FIRST_KEY
 from cortex.ops.agents import trust_people
@@ -17,7 +17,6 @@ from cortex.ops.node import api_keys, roles
 from cortex.ops.node.roles import HolderName, KeyHolder, RoleField
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired
-from cortex.ops.node_state.api_key_records import IS_API_KEY
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Terminal, operation
 from cortex.settings import Settings
 
@@ -139,11 +138,6 @@ def _check_name(tx: Tx, name: str, now: str) -> bool:
         )
     if keys:
         return True
-    if similar := query_value(tx, f"SELECT name FROM api_key WHERE lower(name) = lower(?) AND {IS_API_KEY}", (name,)):
-        raise Conflict(
-            f"cannot add {name!r}: it differs only in letter case from {similar!r}",
-            "use that spelling for the same person, or another name for another person",
-        )
     if grants.match_person_ids(tx, name):
         raise Conflict(
             f"cannot add {name!r}: they sign in, and an API key would make them a second person",

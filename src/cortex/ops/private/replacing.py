@@ -12,6 +12,7 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.request_base import Deadline, Run
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unauthenticated, Unavailable
+from cortex.memory.gate import audience
 from cortex.memory.model import ChainFact, Fact, WrittenFact
 from cortex.memory.versions import replacements
 from cortex.memory.versions.replacements import CHAIN_MAX, PRIVATE, REPLACED_BY, REPLACES_SHARED
@@ -19,7 +20,9 @@ from cortex.ops.facts import anchoring, replacing
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
 from cortex.ops.facts.write import ReviseFact
+from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.private.files import BothFiles
+from cortex.ops.private.unshared import describe_kept
 from cortex.ops.search.later_facts import find_in_sources
 from cortex.settings.project_detection import USER
 
@@ -41,6 +44,19 @@ async def read_replaceable(both: BothFiles, names: list[str], project: str, *, s
         replacing.check_replaceable(old, project)
         replacing.refuse_replaced(old, old.replaced_by)
     return list({old.id: old for old in views}.values())
+
+
+async def select_others(both: BothFiles, olds: list[FactView]) -> list[str]:
+    """Return the ids of the shared facts that brief other people, which a private fact must not end for them."""
+    if not olds or (both.shared_ctx is not None and not await is_database_shared(both.shared_ctx)):
+        return []
+    personal = [old for old in olds if audience.is_personal(old)]
+    own: set[str] = set()
+    if personal:
+        from cortex.ops.search.learned import select_briefed  # few stores replace a preference on the server
+
+        own = await select_briefed(both.shared, personal[0].project, [old.id for old in personal])
+    return [old.id for old in olds if old.id not in own]
 
 
 async def refuse_taken(both: BothFiles, names: list[str], *, new_id: str | None, content: str | None) -> None:
@@ -85,7 +101,6 @@ async def end_in_other_file[W: WrittenFact](
         error.message = f"fact {shorten_id(new.id)} is stored, but {left} could not be ended: {error.message}"
         error.hint = "repeat the request to end it"
         raise
-    notes += ["The shared fact ends for everyone, but the new one is private."] if is_private and olds else []
     return structs.replace(new, replaced=ended, pinned=is_pinned, notes=[*new.notes, *notes])
 
 
@@ -110,6 +125,9 @@ async def revise(both: BothFiles, request: ReviseFact) -> WrittenFact:
     if not (near or rest.changes() or rest.clear or rest.confirm or rest.at is not None):
         rest = structs.replace(rest, confidence=before.confidence)  # a no-op change that still checks `if_revision`
     new = await run(rest)
+    if is_private and (spared := await select_others(both, olds)):
+        olds = [old for old in olds if old.id not in spared]
+        new = structs.replace(new, notes=[*new.notes, describe_kept(map(shorten_id, spared))])
     new = structs.replace(new, notes=[*new.notes, *anchoring.describe_left_behind(new, olds)])
     return await end_in_other_file(both, new, olds, since=new.valid_from, is_private=is_private)
 

@@ -71,4 +71,4 @@ async def list_replaceable(both: BothFiles, fact: Fact) -> list[str]:
 
 
 def describe_kept(names: Iterable[str]) -> str:
-    return f"It has not replaced {', '.join(names)}, which stays on the server."
+    return f"It has not replaced {', '.join(names)}, which others still get."

@@ -7,7 +7,6 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory.facts.personal_preferences import is_about_person
-from cortex.memory.gate import audience
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.projects import private_record, projects
@@ -58,8 +57,7 @@ async def store(both: BothFiles, request: StoreFact) -> StoredFact:
         return await _store_shared(both, request)
     olds = await replacing.read_replaceable(both, shared_names, USER if is_personal else project, shared=True)
     notes: list[str] = []
-    is_by_agent = both.is_remote and ctx.caller.face == "mcp"
-    if (is_by_agent or (is_preference and not is_chosen)) and (spared := await _select_others(both, olds)):
+    if spared := await replacing.select_others(both, olds):
         olds = [old for old in olds if old.id not in spared]
         notes.append(unshared.describe_kept(map(shorten_id, spared)))
         request = request if is_chosen else unshared.mark_unshared(request, spared)
@@ -88,17 +86,6 @@ async def _find_key_value(both: BothFiles, project: str, key: str | None) -> lis
         return []
     fact_id = await both.ctx.database.read(lambda tx: slots.find_current_id(tx, project, key, both.ctx.now()))
     return [fact_id] if fact_id else []
-
-
-async def _select_others(both: BothFiles, olds: list[FactView]) -> list[str]:
-    """Return the ids of the shared facts that brief other people, which a private fact must not end for them."""
-    personal = [old for old in olds if audience.is_personal(old)]
-    own: set[str] = set()
-    if personal:
-        from cortex.ops.search.learned import select_briefed  # few stores replace a preference on the server
-
-        own = await select_briefed(both.shared, personal[0].project, [old.id for old in personal])
-    return [old.id for old in olds if old.id not in own]
 
 
 async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactView], *, is_personal: bool) -> StoredFact:

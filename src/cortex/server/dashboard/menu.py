@@ -51,8 +51,8 @@ async def _has_sign_in(request: PageRequest) -> bool:
     return request.context.settings.serve_public_url is not None
 
 
-async def _administers_users(request: PageRequest) -> bool:
-    return request.context.caller.grant.allows("admin") and await has_users(request.context)
+async def _reaches_users(request: PageRequest) -> bool:
+    return await has_users(request.context)
 
 
 # The path, the name, an operation that the page needs, and the condition for showing it.
@@ -72,7 +72,7 @@ _PAGES: tuple[tuple[str, str, Operation, Callable[[PageRequest], Awaitable[bool]
     ("/conflicts", "Conflicts", conflicts.list_conflicts, _has_conflicts),
     ("/keys", "Keys", api_keys.list_keys, _has_other_keys),
     ("/people", "People", people.list_people, _has_sign_in),
-    ("/users", "App users", read.list_facts, _administers_users),
+    ("/users", "App users", read.list_facts, _reaches_users),
 )
 
 

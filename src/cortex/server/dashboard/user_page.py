@@ -10,7 +10,7 @@ import msgspec
 from starlette.responses import Response
 
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
-from cortex.errors import CortexError, Forbidden, Invalid, NotFound, TooLarge
+from cortex.errors import CortexError, Invalid, NotFound, TooLarge
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.messages.rules import is_message
 from cortex.memory.model import Fact
@@ -31,7 +31,7 @@ _LISTS_MAX = 30
 _FACTS_WANTED = 20
 
 
-class AdminRequest(Protocol):
+class UserPageRequest(Protocol):
     """A signed-in caller's request, on SQLite or PostgreSQL."""
 
     @property
@@ -53,13 +53,11 @@ class UserFact:
     message: ThreadMessage | None
 
 
-async def show(request: AdminRequest) -> Response:
-    _require_admin(request)
+async def show(request: UserPageRequest) -> Response:
     return _render(request)
 
 
-async def act(request: AdminRequest) -> Response:
-    _require_admin(request)
+async def act(request: UserPageRequest) -> Response:
     user = {"user": _read_user_id(request), "prefix": request.form.get("prefix", "").strip() or DEFAULT_PREFIX}
     try:
         project = make_user_project(user["user"], user["prefix"])
@@ -73,15 +71,7 @@ async def act(request: AdminRequest) -> Response:
         return _render(request, get_http_status(error), fault=error)
 
 
-def _require_admin(request: AdminRequest) -> None:
-    if not request.grant.allows("admin"):
-        raise Forbidden(
-            f"looking up a user needs the scope 'admin', but {request.grant.credential} has {request.grant.scope!r}",
-            request.grant.advise_asking("with that scope"),
-        )
-
-
-def _read_user_id(request: AdminRequest) -> str:
+def _read_user_id(request: UserPageRequest) -> str:
     """Read the id as it was typed, or as a button repeats it.
 
     A button's values are percent-encoded. A page writes out invisible characters, which would name another user.
@@ -89,14 +79,14 @@ def _read_user_id(request: AdminRequest) -> str:
     return request.form.get("user") or unquote(request.form.get("encoded_user", ""))
 
 
-def _render(request: AdminRequest, status: int = 200, **values: object) -> Response:
+def _render(request: UserPageRequest, status: int = 200, **values: object) -> Response:
     prefix = request.form.get("prefix") or DEFAULT_PREFIX
     return rendering.render_page(
         "users.html", status, request=request, user_id=_read_user_id(request), prefix=prefix, **values
     )
 
 
-async def _show_user(request: AdminRequest, user: dict[str, Any]) -> Response:
+async def _show_user(request: UserPageRequest, user: dict[str, Any]) -> Response:
     form = request.form
     threads = await request.call(
         requests.ListUserThreads(**user, limit=_THREADS_SHOWN, cursor=form.get("threads_cursor") or None)
@@ -114,7 +104,7 @@ async def _show_user(request: AdminRequest, user: dict[str, Any]) -> Response:
     return _render(request, threads=threads, thread=thread, messages=messages, facts=facts, more_facts=more_facts)
 
 
-async def _has_history(request: AdminRequest, user: dict[str, Any]) -> bool:
+async def _has_history(request: UserPageRequest, user: dict[str, Any]) -> bool:
     """Check for ended and retracted texts, which an admin must still be able to export and erase."""
     for listing in (
         requests.ListUserFacts(**user, every=True, limit=1),
@@ -126,7 +116,7 @@ async def _has_history(request: AdminRequest, user: dict[str, Any]) -> bool:
 
 
 async def _read_facts(
-    request: AdminRequest, user: dict[str, Any], cursor: str | None
+    request: UserPageRequest, user: dict[str, Any], cursor: str | None
 ) -> tuple[list[UserFact], str | None]:
     """Read the current facts other than messages, and return the cursor for older ones."""
     facts: list[Fact] = []
@@ -141,7 +131,7 @@ async def _read_facts(
     return [await _add_message(request, user, fact, messages) for fact in facts], cursor
 
 
-async def _add_message(request: AdminRequest, user: dict[str, Any], fact: Fact, known: dict[str, Fact]) -> UserFact:
+async def _add_message(request: UserPageRequest, user: dict[str, Any], fact: Fact, known: dict[str, Fact]) -> UserFact:
     if LEARNED_FROM not in (fact.meta or {}) or fact.source is None:
         return UserFact(fact, is_learned=False, message=None)
     source = known.get(fact.source)
@@ -153,7 +143,7 @@ async def _add_message(request: AdminRequest, user: dict[str, Any], fact: Fact, 
     return UserFact(fact, is_learned=True, message=to_thread_message(source))
 
 
-async def _export(request: AdminRequest, user: dict[str, Any]) -> Response:
+async def _export(request: UserPageRequest, user: dict[str, Any]) -> Response:
     """Return the same file as `cortex export --user ID --history`."""
     size = 0
 
@@ -176,11 +166,11 @@ async def _export(request: AdminRequest, user: dict[str, Any]) -> Response:
     return Response(body, media_type="application/x-ndjson", headers=headers)
 
 
-async def _ask_to_erase(request: AdminRequest, _user: dict[str, Any]) -> Response:
+async def _ask_to_erase(request: UserPageRequest, _user: dict[str, Any]) -> Response:
     return _render(request, is_confirming=True)
 
 
-async def _erase(request: AdminRequest, user: dict[str, Any]) -> Response:
+async def _erase(request: UserPageRequest, user: dict[str, Any]) -> Response:
     try:
         erased = await request.call(requests.EraseUser(**user))
     except CortexError as error:
