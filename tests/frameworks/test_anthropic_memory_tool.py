@@ -9,7 +9,7 @@ import anthropic
 import pytest
 from anthropic.lib.tools import ToolError
 from fake_models import list_tool_results, script_anthropic, serve_responses
-from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
+from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk, list_exported
 
 import cortex
 from cortex.client.api import SyncCortex
@@ -201,8 +201,18 @@ def test_erase_removes_earlier_versions_of_a_renamed_file(local: SyncCortex, tmp
     assert [is_on_disk(tmp_path, word) for word in ("quokka", "wombat")] == [False, False]
 
 
-def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:
+def test_delete_erases_by_default(local: SyncCortex, tmp_path: Path) -> None:
     tool = CortexMemoryTool(local, user="ana")
+    create(tool, A, "quokka")
+    create(tool, B, "wombat")
+
+    tool.call({"command": "delete", "path": A})
+
+    assert list_exported(local, tmp_path) == ["wombat"]
+
+
+def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:
+    tool = CortexMemoryTool(local, user="ana", erase=False)
     create(tool, A, "quokka")
     tool.call({"command": "delete", "path": A})
 

@@ -14,7 +14,7 @@ from typing import Any
 from uuid import UUID
 
 import pytest
-from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
+from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk, list_exported
 from langchain_core.language_models import FakeListChatModel
 from langgraph.graph import MessagesState, StateGraph
 from langgraph.runtime import Runtime
@@ -361,8 +361,20 @@ def test_a_random_id_is_not_a_secret(local: SyncCortex) -> None:
 
 def test_erasing_delete_covers_an_earlier_plain_delete(local: SyncCortex, tmp_path: Path) -> None:
     CortexStore(local).put(ANA, "k", {"text": "quokka"})
-    CortexStore(local).delete(ANA, "k")
+    CortexStore(local, erase=False).delete(ANA, "k")
 
     CortexStore(local, erase=True).delete(ANA, "k")
 
     assert not is_on_disk(tmp_path, "quokka")
+
+
+def test_delete_erases_by_default(local: SyncCortex, tmp_path: Path) -> None:
+    store = CortexStore(local)
+    store.put(ANA, "k", {"text": "quokka"})
+    store.put(ANA, "k", {"text": "wombat"})
+    store.put(ANA, "expired", {"text": "numbat"}, ttl=0)
+
+    store.delete(ANA, "k")
+    store.sweep_ttl()
+
+    assert list_exported(local, tmp_path) == []

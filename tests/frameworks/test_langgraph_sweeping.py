@@ -25,9 +25,9 @@ PROJECT = "langgraph/users/ana"
 WAIT_SECONDS = 60
 
 
-@pytest.mark.parametrize("erase", [False, True])
+@pytest.mark.parametrize("erase", [False, None, True])
 def test_a_sweep_deletes_only_expired_items(
-    any_memory: SyncCortex, prefix: str, erase: bool, monkeypatch: pytest.MonkeyPatch
+    any_memory: SyncCortex, prefix: str, erase: bool | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(adapter, "SWEEP_BATCH_ITEMS", 2)
     store = CortexStore(any_memory, prefix=prefix, erase=erase)
@@ -36,11 +36,11 @@ def test_a_sweep_deletes_only_expired_items(
 
     assert [store.sweep_ttl(), store.sweep_ttl()] == [3, 0]
     assert [item.key for item in store.search(())] == ["again", "forever"]
-    assert (0 if erase else 3) == len(any_memory.list_facts(all_projects=True, retracted=True))
+    assert (3 if erase is False else 0) == len(any_memory.list_facts(all_projects=True, retracted=True))
 
 
-def test_a_sweep_erases_only_on_request(local: SyncCortex, tmp_path: Path) -> None:
-    store = CortexStore(local)
+def test_a_sweep_erases_what_an_earlier_one_retracted(local: SyncCortex, tmp_path: Path) -> None:
+    store = CortexStore(local, erase=False)
     store.put(ANA, "k", {"text": "quokka"}, ttl=0)
     CortexStore(local, prefix="other").put(ANA, "k", {"text": "wombat"}, ttl=0)
     store.sweep_ttl()
@@ -122,7 +122,7 @@ from cortex.integrations.langgraph import CortexStore
 from cortex.requests import RetractFact
 
 memory = cortex.open(sys.argv[1], embedder_kind="none")
-store = CortexStore(memory, ttl={"sweep_interval_minutes": 0.0005})
+store = CortexStore(memory, erase=False, ttl={"sweep_interval_minutes": 0.0005})
 reading, writing = os.pipe()
 if os.fork():
     store.stop_ttl_sweeper()

@@ -19,7 +19,7 @@ from agents import (
     function_tool,
 )
 from fake_models import respond_as_openai, serve_responses
-from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk
+from framework_samples import RANDOM_ID, SECRET, USERS, is_on_disk, list_exported
 from openai import AsyncOpenAI
 
 import cortex
@@ -219,14 +219,34 @@ def test_erase_leaves_no_trace(local: SyncCortex, tmp_path: Path) -> None:
     assert [is_on_disk(tmp_path, word) for word in words] == [False] * 3
 
 
-def test_erasing_clear_covers_an_earlier_plain_pop(local: SyncCortex, tmp_path: Path) -> None:
+def test_popping_and_clearing_erase_by_default(local: SyncCortex, tmp_path: Path) -> None:
     session = CortexSession("ana", local)
+    asyncio.run(session.add_items([say("yes"), say("no"), say("yes")]))
+
+    asyncio.run(session.pop_item())
+    assert list_exported(local, tmp_path) == ["user: no", "user: yes"]
+    asyncio.run(session.clear_session())
+    assert list_exported(local, tmp_path) == []
+
+
+def test_erasing_clear_covers_an_earlier_plain_pop(local: SyncCortex, tmp_path: Path) -> None:
+    session = CortexSession("ana", local, erase=False)
     asyncio.run(session.add_items([say("quokka")]))
     asyncio.run(session.pop_item())
 
     asyncio.run(CortexSession("ana", local, erase=True).clear_session())
 
     assert not is_on_disk(tmp_path, "quokka")
+
+
+def test_a_password_is_masked_where_a_later_item_repeats_it(local: SyncCortex) -> None:
+    session = CortexSession("ana", local)
+    call: Any = {"type": "function_call", "call_id": "c1", "name": "log_in", "arguments": '{"with": "Zx81kkq7"}'}
+
+    asyncio.run(session.add_items([say("my password is Zx81kkq7")]))
+    asyncio.run(session.add_items([call, say("Zx81kkq7 works")]))
+
+    assert "Zx81kkq7" not in str(asyncio.run(session.get_items()))
 
 
 def test_closing_a_session_leaves_its_memory_open(local: SyncCortex) -> None:

@@ -10,6 +10,7 @@ from uuid import UUID
 
 import pytest
 
+import cortex
 from cortex import requests as r
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
@@ -119,3 +120,16 @@ def test_both_halves_of_an_aws_key_are_masked() -> None:
     text = "AKIA" + f"QWERTY234567ZXCV {RANDOM[:40]}"
 
     assert redact(text, credentials.find_recognisable(text)) == "[AWS access key removed] [random string removed]"
+
+
+def test_a_password_is_masked_in_every_message_of_the_call(tmp_path: Path) -> None:
+    chat = [
+        ("assistant", "Is it Zx81kkq7?"),
+        ("user", "Yes, my password is Zx81kkq7"),
+        ("assistant", f"I used Zx81kkq7 for the order {RANDOM}"),
+    ]
+    with cortex.open(tmp_path / "a.db", home=tmp_path, embedder_kind="none") as memory:
+        added = memory.for_user("ana").add(chat)
+
+    assert added.masked == [0, 1, 2]
+    assert added.facts[2].content == f"assistant: I used [password removed] for the order {RANDOM}"

@@ -31,8 +31,8 @@ _Command = Callable[..., Coroutine[Any, Any, str]]
 class CortexMemoryTool(BetaAbstractMemoryTool):
     """The memory tool for `Anthropic().beta.messages.tool_runner`. Its files are facts in the project `PREFIX/USER`.
 
-    Deleting a file retracts it, or erases it with its history if `erase` is set. A file with a secret is refused unless
-    `allow_secret` is set.
+    Deleting a file erases it with its history. `erase=True` also scrubs the raw files at once, and `erase=False` only
+    retracts it. A file with a secret is refused unless `allow_secret` is set.
     """
 
     def __init__(
@@ -42,7 +42,7 @@ class CortexMemoryTool(BetaAbstractMemoryTool):
         user: str,
         prefix: str = "anthropic",
         allow_secret: bool = False,
-        erase: bool = False,
+        erase: bool | None = None,
         cache_control: BetaCacheControlEphemeralParam | None = None,
     ) -> None:
         super().__init__(cache_control=cache_control)
@@ -86,7 +86,7 @@ class AsyncCortexMemoryTool(BetaAsyncAbstractMemoryTool):
         user: str,
         prefix: str = "anthropic",
         allow_secret: bool = False,
-        erase: bool = False,
+        erase: bool | None = None,
         cache_control: BetaCacheControlEphemeralParam | None = None,
     ) -> None:
         super().__init__(cache_control=cache_control)

@@ -90,7 +90,7 @@ class _ItemStore(BaseStore):
         order: ItemOrder = "oldest",
         ttl: TTLConfig | None = None,
         allow_secret: bool = False,
-        erase: bool = False,
+        erase: bool | None = None,
     ) -> None:
         if order not in get_args(ItemOrder):
             raise Invalid(f"invalid order {order!r}", "pass 'oldest' or 'newest'")
@@ -368,8 +368,8 @@ class CortexStore(_ItemStore):
 
     A memory from `cortex.open` supports all methods, and a `cortex.Cortex` only the async ones. `index["fields"]` names
     the fields that a query searches. Without a query, `order` lists the oldest or the most recently put items first.
-    Deleting or sweeping an item retracts it, or erases it with its history if `erase` is set. A value with a credential
-    is refused unless `allow_secret` is set.
+    Deleting or sweeping an item erases it with its history. `erase=True` also scrubs the raw files at once, and
+    `erase=False` only retracts it. A value with a credential is refused unless `allow_secret` is set.
     """
 
     @classmethod

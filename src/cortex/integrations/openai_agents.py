@@ -11,6 +11,7 @@ from msgspec import Struct, ValidationError, convert, structs, to_builtins
 from cortex.base import limits
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Invalid, NotFound
+from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.integrations.frameworks import secret_values
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, logger, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra
@@ -52,8 +53,8 @@ _Parts = list[tuple[Fact, _TurnMeta]]
 class CortexSession:
     """A session for `Runner.run(session=...)`. Its items are facts in the project `PREFIX/SESSION_ID`.
 
-    Popping and clearing retract items, or erase them if `erase` is set. Secrets are replaced with placeholders
-    unless `allow_secret` is set.
+    Popping and clearing erase items. `erase=True` also scrubs the raw files at once, and `erase=False` only retracts
+    them. Secrets are replaced with placeholders unless `allow_secret` is set.
     """
 
     def __init__(
@@ -64,7 +65,7 @@ class CortexSession:
         prefix: str = "openai-agents",
         session_settings: SessionSettings | dict[str, Any] | None = None,
         allow_secret: bool = False,
-        erase: bool = False,
+        erase: bool | None = None,
     ) -> None:
         self.session_id = names.check_identifier("session_id", session_id)
         if not isinstance(session_settings, SessionSettings):
@@ -72,6 +73,7 @@ class CortexSession:
         self.session_settings: SessionSettings | None = session_settings
         self._connection = AdapterConnection(memory, allow_secret=allow_secret, erase=erase)
         self._project = names.make_project_name([names.check_identifier("prefix", prefix), session_id])
+        self._secrets = SessionSecrets()  # a reply that repeats a password arrives in a later call
 
     async def get_items(self, limit: int | None = None) -> list[TResponseInputItem]:
         """Return the latest `limit` items, oldest first."""
@@ -142,7 +144,7 @@ class CortexSession:
         if self._connection.allow_secret:
             return item
         encoded = json_text.encode_text(item)
-        replaced: dict[str, Any] = secret_values.replace_secrets(item)
+        replaced: dict[str, Any] = secret_values.replace_secrets(item, self._secrets)
         if json_text.encode_text(replaced) != encoded:
             logger.warning("replaced a secret in the project %s; pass `allow_secret=True` to keep it", self._project)
         return replaced

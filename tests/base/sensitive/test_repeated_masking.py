@@ -74,7 +74,7 @@ def test_add_accepts_any_mix_of_secrets(tmp_path):
         (lambda text: redact(text, credentials.find(text)), credentials.find),
         (lambda text: SessionSecrets().collect(text), credentials.find),
         (remove_sensitive, credentials.find),
-        (replace_secrets, credentials.find_recognisable),
+        (lambda text: replace_secrets(text, SessionSecrets()), credentials.find_recognisable),
     ],
     ids=["redact", "prompt", "transcript", "adapter"],
 )

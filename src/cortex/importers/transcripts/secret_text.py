@@ -1,15 +1,17 @@
 """Removal of secrets from the texts of an agent session."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from cortex.base.sensitive import credentials, personal
-from cortex.base.sensitive.match import find_exhaustively, redact
+from cortex.base.sensitive.match import Match, find_exhaustively, redact
 
 # A secret from a prompt is also removed wherever it is repeated. These limit the number and length of such secrets.
 REPEATED_SECRETS_MAX = 100
 REPEATED_SECRET_CHARS_MIN = 6
 # Shorter words are exempt, since the password of a local database is often "postgres".
 REPEATED_SECRET_LETTERS_MIN = 12
+
+type Find = Callable[[str], tuple[Match, ...]]
 
 
 class SessionSecrets:
@@ -24,34 +26,38 @@ class SessionSecrets:
         for prompt in prompts:
             self.collect(prompt)
 
-    def collect(self, prompt: str) -> str:
+    def collect(self, prompt: str, find: Find = credentials.find) -> str:
         """Remember the secrets of a prompt, and return it without any known secret."""
-        matches = credentials.find(prompt)
+        return self._replace_known(self.remember(prompt, find(prompt)), find)
+
+    def remember(self, text: str, matches: tuple[Match, ...]) -> str:
+        """Remember these secrets of a text, and return it without them."""
         for match in matches:
-            secret = prompt[match.start : match.end]
+            secret = text[match.start : match.end]
             if is_distinctive(secret):
                 self.kinds[secret] = match.kind
             if len(self.kinds) > REPEATED_SECRETS_MAX:
                 del self.kinds[next(iter(self.kinds))]
                 self.is_incomplete = True
-        return self._replace_known(redact(prompt, matches))
+        return redact(text, matches)
 
-    def remove_from(self, text: str) -> str:
+    def remove_from(self, text: str, find: Find = credentials.find) -> str:
         if not (self.kinds or self._known):
             return text
         # Remove complete credentials first. Once a part is replaced, the rest would not be detected.
-        return self._replace_known(redact(text, credentials.find(text)))
+        return self._replace_known(redact(text, find(text)), find)
 
-    def _replace_known(self, text: str) -> str:
+    def _replace_known(self, text: str, find: Find) -> str:
         kinds = {**self._known, **self.kinds}
         for secret in sorted(kinds, key=len, reverse=True):
             text = text.replace(secret, f"[{kinds[secret]} removed]")
-        return redact(text, credentials.find(text)) if kinds else text  # the notes may uncover another secret
+        return redact(text, find(text)) if kinds else text  # the notes may uncover another secret
 
 
 def is_distinctive(secret: str) -> bool:
     """Check that a secret is unlikely to occur in other text by chance."""
-    return len(secret) >= (REPEATED_SECRET_LETTERS_MIN if secret.isalpha() else REPEATED_SECRET_CHARS_MIN)
+    size = len(secret.encode(errors="replace"))  # a Chinese or Korean letter says as much as three Latin ones
+    return size >= (REPEATED_SECRET_LETTERS_MIN if secret.isalpha() else REPEATED_SECRET_CHARS_MIN)
 
 
 def remove_sensitive(text: str) -> str:

@@ -28,9 +28,13 @@ logger = logging.getLogger("cortex.integrations")
 
 
 class AdapterConnection:
-    """An open memory, with an adapter's options for secrets and deletion."""
+    """An open memory, with an adapter's options for secrets and deletion.
 
-    def __init__(self, memory: Cortex | SyncCortex, *, allow_secret: bool, erase: bool) -> None:
+    A delete erases, and a later sweep scrubs the raw files. If `erase` is True, it scrubs them at once. If it is False,
+    a delete only retracts.
+    """
+
+    def __init__(self, memory: Cortex | SyncCortex, *, allow_secret: bool, erase: bool | None) -> None:
         if not isinstance(memory, Cortex | SyncCortex):
             raise Invalid(
                 f"expected an open memory, not {type(memory).__name__}",
@@ -38,7 +42,8 @@ class AdapterConnection:
             )
         self._memory = memory
         self.allow_secret = allow_secret
-        self.erase = erase
+        self.erase = erase is not False
+        self._waits = erase is True
 
     def require_blocking(self) -> None:
         if isinstance(self._memory, Cortex):
@@ -130,19 +135,21 @@ class AdapterConnection:
             if len(batch) > 1 and await self._try_bulk_removal(batch):
                 continue
             for fact_id in batch:
+                forget = ForgetFact(id=fact_id, wait=self._waits)
                 with suppress(Conflict, NotFound):  # another process removed it first
-                    await self._remove(ForgetFact(id=fact_id) if self.erase else RetractFact(id=fact_id))
+                    await self._remove(forget if self.erase else RetractFact(id=fact_id))
 
     async def _try_bulk_removal(self, ids: list[str]) -> bool:
+        forget = ForgetFacts(ids=ids, yes=True, wait=self._waits)
         try:
-            await self._remove((ForgetFacts if self.erase else RetractFacts)(ids=ids, yes=True))
+            await self._remove(forget if self.erase else RetractFacts(ids=ids, yes=True))
         except Forbidden, NotFound:  # the API key lacks the scope `admin`, or one of the facts is gone
             return False
         return True
 
     async def _remove(self, request: Request[Any]) -> None:
         result = await self.call(request)
-        if self.erase and result.state != "scrubbed":
+        if self._waits and result.state != "scrubbed":
             logger.warning("erased, but traces may remain: %s", result.note)
 
 

@@ -5,8 +5,9 @@ import re
 from typing import Any
 
 from cortex.base.sensitive import credentials
-from cortex.base.sensitive.match import Match, describe_place, redact
+from cortex.base.sensitive.match import Match, describe_place
 from cortex.errors import Sensitive
+from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.memory.items import json_text
 
 # The fields of model protocols that must be sent back unchanged.
@@ -27,37 +28,37 @@ def refuse_secrets(encoded: str) -> None:
         )
 
 
-def replace_secrets(value: Any, field: str = "", *, is_protocol: bool = True) -> Any:
+def replace_secrets(value: Any, known: SessionSecrets, field: str = "", *, is_protocol: bool = True) -> Any:
     """Return a copy with placeholders for secrets. A string that holds JSON, such as a tool's arguments, stays JSON."""
     if is_protocol and field in _ATTACHMENT_FIELDS:
         match value:
             case {"url": str(url), **rest}:
-                return {"url": replace_secrets(url, field), **replace_secrets(rest)}
+                return {"url": replace_secrets(url, known, field), **replace_secrets(rest, known)}
             case str() if value.startswith(("https://", "http://")):
                 address, _, query = value.partition("?")
                 if _SIGNED_QUERY.search(query):
-                    return f"{_replace_in_text(address, field)}?{query}"
+                    return f"{_replace_in_text(address, known, field)}?{query}"
     if isinstance(value, dict):
         return {
-            _replace_in_text(str(name), ""): part
+            _replace_in_text(str(name), known, ""): part
             if is_protocol and _OPAQUE_FIELD.fullmatch(str(name))
-            else replace_secrets(part, str(name), is_protocol=is_protocol)
+            else replace_secrets(part, known, str(name), is_protocol=is_protocol)
             for name, part in value.items()
         }
     if isinstance(value, list | tuple):
-        return [replace_secrets(part, field, is_protocol=is_protocol) for part in value]
+        return [replace_secrets(part, known, field, is_protocol=is_protocol) for part in value]
     if not isinstance(value, str | int):
         return value
     text = str(value)
     if (inner := json_text.decode_collection(text)) is not None:
-        replaced = replace_secrets(inner, field, is_protocol=False)
+        replaced = replace_secrets(inner, known, field, is_protocol=False)
         if replaced != inner:
             return json.dumps(replaced, ensure_ascii=False)
-    replaced = _replace_in_text(text, field)
+    replaced = _replace_in_text(text, known, field)
     return value if replaced == text else replaced
 
 
-def _replace_in_text(text: str, field: str) -> str:
+def _replace_in_text(text: str, known: SessionSecrets, field: str) -> str:
     """Replace the secrets in a field's text. The field's name, such as `password`, may be the only sign of one."""
     label = f'"{field}": "'
     secrets = [
@@ -67,5 +68,5 @@ def _replace_in_text(text: str, field: str) -> str:
     ]
     if secrets and secrets[0].start == 0 and text.startswith('"', secrets[0].end):
         secrets = [secrets[0]._replace(end=len(text))]  # the quote is part of the secret
-    text = redact(text, tuple(secrets))
-    return redact(text, credentials.find_recognisable(text))  # the closing quote hides a password that ends a command
+    text = known.remember(text, tuple(secrets))
+    return known.collect(text, credentials.find_recognisable)  # the closing quote hides a password that ends a command
