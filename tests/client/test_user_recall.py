@@ -188,6 +188,20 @@ def test_request_stays_if_its_replacement_is_uncertain(ana: SyncUserMemory, mess
     assert [fact.content for fact in briefing.facts[:2]] == [f"user: {text}" for text in messages]
 
 
+@pytest.mark.parametrize(
+    "ending", ["The quiz is over", "Game over!", "That's enough, thanks", "I think we can end our little quiz here"]
+)
+def test_request_of_a_game_comes_with_the_end_of_the_game(ana: SyncUserMemory, ending: str) -> None:
+    messages = ["Let's do a quiz. From now on, answer in one word", "I flew over Paris with my aunt once", ending]
+    ana.add(messages, thread="first")
+    ana.add("Well done", thread="second")
+    add_hotel_chat(ana)
+
+    requests = ana.recall("Which hotel?", max_tokens=400).text.partition("Chat on")[0]
+
+    assert [text for text in (*messages, "Well done") if text in requests] == [messages[0], ending]
+
+
 def test_standing_request_follows_edits_and_filters(ana: SyncUserMemory) -> None:
     request = ana.add("Always give prices in euros", thread="first", meta={"app": "shop"}).facts[0]
     add_hotel_chat(ana)

@@ -186,6 +186,68 @@ def test_the_question_is_hidden_if_the_fact_has_its_words(ana):
     assert ana.recall("pregnant").text == ""
 
 
+@pytest.mark.parametrize(
+    ("question", "answer", "text"),
+    [
+        ("Вы увеличили дозу сертралина?", "Да", "Пользователь принимает сертралин."),
+        ("Sertralininizi bugün aldınız mı?", "Evet", "Kullanıcı sertralin kullanıyor."),
+        ("Sertralin alıyor musunuz?", "Evet", "Kullanıcı sertralini bıraktı."),
+        ("你还在服用舍曲林吗？", "是的", "用户服用舍曲林。"),
+    ],
+)
+def test_the_question_may_have_another_form_of_the_word(ana, question, answer, text):
+    reply = ana.add([("assistant", question), ("user", answer)]).facts[1]
+
+    ana.forget(ana.store(text, source=reply.id).id)
+
+    assert ana.search(question) == []
+
+
+@BOTH_WAYS
+def test_a_later_reply_that_repeats_the_fact_is_hidden(ana, removal):
+    tell(ana)
+    ana.add([("user", "What can I drink?"), ("assistant", "Since you are pregnant, avoid wine.")], thread="later")
+
+    getattr(ana, removal)(find_id(ana, PREGNANT))
+
+    assert "pregnant" not in read_everything(ana)
+    assert [message.hidden for message in ana.list_messages(thread="later").messages] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("text", "repetition", "other"),
+    [
+        ("Ana takes sertraline every morning.", "Given your sertraline, skip the wine.", "Ana, take the bus."),
+        ("Ana is pregnant.", "Avoid it during your pregnancy.", "Good evening, Ana."),
+        ("Ana принимает сертралин.", "Из-за сертралина вино нельзя.", "Добрый вечер."),
+        ("Ana hamile.", "Hamilesiniz, şarap içmeyin.", "İyi akşamlar."),
+        ("用户怀孕了。", "因为你怀孕，请不要喝酒。", "晚上好。"),
+    ],
+)
+def test_only_a_distinctive_word_hides_a_reply(ana, text, repetition, other):
+    ana.add({"role": "user", "name": "Ana", "content": "Shall I take the bus every morning?"})
+    fact = ana.store(text)
+    hidden, _ = ana.add([("assistant", repetition), ("assistant", other)], thread="later").facts
+
+    assert ana.forget(fact.id).messages == [hidden.id]
+
+
+def test_a_reply_with_all_the_words_is_hidden_although_the_user_uses_them(ana):
+    fact = ana.store(PREGNANT)
+    _, reply = ana.add([("user", "My sister is pregnant"), ("assistant", "You are both pregnant, then!")]).facts
+
+    assert ana.forget(fact.id).messages == [reply.id]
+
+
+def test_a_correction_hides_only_replies_with_the_removed_words(ana):
+    fact = ana.store("The user is allergic to peanuts and shellfish.")
+    ana.add([("assistant", "No peanuts for you."), ("assistant", "No shellfish for you.")])
+
+    ana.revise(fact.id, content="The user is allergic to peanuts.")
+
+    assert [message.hidden for message in ana.list_messages().messages] == [False, True]
+
+
 def test_the_reply_may_follow_further_messages_of_the_user(ana):
     ana.add([("user", "I am pregnant"), ("user", "Which tea?"), ("assistant", "None while pregnant"), ("user", "Oh")])
     ana.learn(read_facts)
@@ -202,6 +264,16 @@ def test_a_stored_fact_can_name_its_message(ana):
 
     assert ana.recall("pregnant").text == ""
     assert ana.learn(read_facts).messages == 0
+
+
+def test_another_users_reply_is_not_hidden(tmp_path):
+    with open_local(tmp_path) as memory:
+        ana = memory.for_user("ana")
+        ana.add(("assistant", "Hello"))
+        fact = ana.store(PREGNANT)
+        memory.for_user("bea").add(("assistant", "You are pregnant"))
+
+        assert ana.forget(fact.id).messages == []
 
 
 def test_a_fact_cannot_hide_another_users_message(tmp_path):
@@ -258,7 +330,7 @@ def test_an_edited_message_is_no_longer_a_source(ana):
     outdated_id = find_id(ana, PREGNANT)
     ana.revise(ids[2], content="I have a ginger cat")
 
-    assert ana.forget(outdated_id).messages == []
+    assert ids[2] not in ana.forget(outdated_id).messages
     assert "ginger" in read_everything(ana)
 
 

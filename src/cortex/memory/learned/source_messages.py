@@ -1,5 +1,6 @@
 """The messages from which a user's facts came. Deleting a fact hides them, or they would bring its words back."""
 
+from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import closing
 from typing import Any
@@ -11,15 +12,17 @@ from cortex.base.sentences import split_sentences
 from cortex.base.user_projects import USER_PROJECT_GLOB
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
-from cortex.memory.facts.application_data import EDITED_AT
+from cortex.memory.facts.application_data import EDITED_AT, PROGRESS_TYPE
 from cortex.memory.gate.states import IS_NOT_HIDDEN
 from cortex.memory.learned.messages import LEARNED_FROM, is_open, list_repeats, list_stating, map_learned
-from cortex.memory.messages.rules import WITHDRAWN, is_message
+from cortex.memory.messages.rules import WITHDRAWN, is_message, split_speaker
 from cortex.memory.model import Fact
 
 _NAMED_MAX = 20
+# A reply with one of a fact's distinctive words repeats the fact only if it has this share of all its words.
+_REPEATED_SHARE = 1 / 5
 _USERS_REVISIONS = (
-    "FROM json_each(?) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
+    "FROM json_each(?1) AS j CROSS JOIN revision AS r ON r.fact_id = j.value"
     f" CROSS JOIN project AS p ON p.id = r.project_id WHERE p.name GLOB '{USER_PROJECT_GLOB}'"
 )
 # Any revision may name a message, because a later one can replace `source` and `meta`.
@@ -36,16 +39,29 @@ _IMPORTED_MESSAGES = (
     " WHERE project_id = ? AND thread IS NOT NULL AND number = 1 AND instr(meta, '\"imported\"')"
 )
 _IN_THREAD = f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE p.name = ? AND r.thread = ? AND r.retired_at IS NULL"
+# The revisions of the facts whose users have replies left. Erasing a user then looks up no words.
+_WITH_REPLIES_LEFT = (
+    f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.fact_id IN (SELECT value FROM json_each(?1)) AND r.thread IS NULL"
+    f" AND r.type != '{PROGRESS_TYPE}' AND +r.project_id IN (SELECT project_id FROM revision"
+    f" WHERE project_id IN (SELECT r.project_id {_USERS_REVISIONS})"
+    " AND meta ->> '$.role' = 'assistant' AND fact_id NOT IN (SELECT value FROM json_each(?1)))"
+)
 
 
-def list_sources(tx: Tx, deleted_ids: Collection[str]) -> list[Fact]:
-    """List the messages that would repeat these facts and messages. Omit those that are deleted with them."""
+def list_sources(tx: Tx, deleted_ids: Collection[str], kept_text: str = "") -> list[Fact]:
+    """List the messages that would repeat these facts and messages. Omit those that are deleted with them.
+
+    `kept_text` is the new text of a corrected fact, which replies may still repeat.
+    """
     gone = set(deleted_ids)
     messages = []
     for text, message in _iter_sources(tx, deleted_ids, gone):
         messages += list_exchange(tx, message, text)
     for message_id in _select_answered(tx, deleted_ids):
         messages += _list_replies(tx, lookup.get_current(tx, message_id))
+    known = gone.union(message.id for message in messages)
+    for fact in map(lookup.decode_fact, tx.execute(_WITH_REPLIES_LEFT, (_encode_ids(deleted_ids),)).fetchall()):
+        messages += _find_repetitions(tx, fact, known, kept_text)
     return list({message.id: message for message in messages if message.id not in gone}.values())
 
 
@@ -139,15 +155,40 @@ def _list_replies(tx: Tx, message: Fact) -> list[Fact]:
 
 def _find_quoted_question(tx: Tx, message: Fact, text: str) -> list[Fact]:
     """Return the assistant's previous message if the fact has words of its questions, as when the answer is "Yes"."""
-    from cortex.memory.search.word_stems import extract_stems  # imported late for fast start-up
+    from cortex.memory.learned.keywords import list_keywords  # imported late for fast start-up
 
     query = f"{_IN_THREAD} AND r.seq < ? ORDER BY r.seq DESC LIMIT 1"
     rows = tx.execute(query, (message.project, message.thread, message.seq)).fetchall()
     for earlier in filter(_is_from_assistant, map(lookup.decode_fact, rows)):
-        questions = " ".join(each for each in split_sentences(earlier.content) if each.endswith(("?", "？")))
-        if (extract_stems(text) - extract_stems(f"user {message.content}")) & extract_stems(questions):
+        questions = " ".join(each for each in split_sentences(earlier.content) if each.endswith(("?", "？", "؟")))
+        if any(word.occurs_in(questions) and not word.occurs_in(message.content) for word in list_keywords(text)):
             return [earlier]
     return []
+
+
+def _find_repetitions(tx: Tx, fact: Fact, known_ids: set[str], kept_text: str) -> Iterator[Fact]:
+    """Yield the replies that have all of a fact's words, or a distinctive one, which only later replies have."""
+    from cortex.memory.learned.keywords import list_keywords  # imported late for fast start-up
+
+    holders = {}
+    said = set()  # a model's paraphrase adds other words, which are ordinary ones
+    for word in list_keywords(fact.content):
+        facts = word.find_holders(tx, fact.project)
+        messages = list(filter(is_message, facts))
+        speakers = " ".join({split_speaker(message)[0] for message in messages})
+        if word.occurs_in(f"{speakers} {kept_text}"):
+            continue
+        holders[word] = [holder for holder in facts if holder.id not in known_ids]
+        if any(message.id in known_ids for message in messages):
+            said.add(word)
+    counts = Counter(holder.id for facts in holders.values() for holder in facts)
+    for word in said or holders:
+        if any(holder.thread is None and counts[holder.id] == len(holders) for holder in holders[word]):
+            return  # another fact still says it
+        others = (each for each in holders[word] if not _is_from_assistant(each) or each.valid_from < fact.valid_from)
+        share = _REPEATED_SHARE if all(is_hidden(tx, other) for other in others) else 1
+        replies = filter(_is_from_assistant, holders[word])
+        yield from (reply for reply in replies if counts[reply.id] >= share * len(holders))
 
 
 def _is_from_assistant(message: Fact) -> bool:

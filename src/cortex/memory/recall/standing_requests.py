@@ -27,12 +27,15 @@ _MESSAGE_BYTES_MAX = 2_500
 _CHANGE_BYTES_MAX = 400
 _CHANGE_SHARE = 1 / 3
 _CHANGES_PER_REQUEST = 2
+# An ending with more words, such as "I am done with the tax report", must share one with the request's message.
+_BARE_ENDING_TERMS_MAX = 2
 
 _BEFORE_VERB = ("always", "never", "ever", "in future", "in the future")
 _ANYWHERE = ("from now on", "going forward", "by default")
 _CONDITIONS = ("whenever", "every time", "each time", "when i ask")
 _CUES = (*_BEFORE_VERB, *_ANYWHERE, *_CONDITIONS, "stop", "switch back")
 _CHANGES = ("instead", "no longer", "anymore", "any more", "actually", "forget", "stop", "switch", "change")
+_ENDINGS = ("over", "done", "finished", "end", "enough", "quit")
 
 _ADVERBIAL = re.compile(rf"\b(?:{'|'.join(_ANYWHERE)})\b|\b((?:{'|'.join(_CONDITIONS)})\b[^,]*)")
 # The words that can come before an imperative's verb, as in "Oh, and could you please always".
@@ -70,9 +73,11 @@ def find_requests(source: FactSource, view: TimeView) -> list[StandingRequest]:
     if not requests:
         return []
     changes = _list_messages(source, view, _CHANGES, _CHANGE_BYTES_MAX)
+    endings = _list_messages(source, view, _ENDINGS, _CHANGE_BYTES_MAX)
     # If a message that a model has read changed a request, it has replaced that request's preference.
-    read = map_preferences(source.tx, requests[0].message.project, [message.id for message in changes])
-    return list(_add_changes(requests, (message for message in changes if message.id not in read)))
+    read = map_preferences(source.tx, requests[0].message.project, [message.id for message in changes + endings])
+    unread = ([message for message in messages if message.id not in read] for messages in (changes, endings))
+    return list(_add_changes(requests, *unread))
 
 
 def _read_lasting(source: FactSource, view: TimeView) -> Iterator[tuple[Fact, dict[str, set[frozenset[str]]]]]:
@@ -109,7 +114,9 @@ def _has_cue(text: str) -> bool:
     return any(map(text.lower().__contains__, _CUES))
 
 
-def _add_changes(requests: Iterable[StandingRequest], messages: Iterable[Fact]) -> Iterator[StandingRequest]:
+def _add_changes(
+    requests: list[StandingRequest], messages: list[Fact], endings: list[Fact]
+) -> Iterator[StandingRequest]:
     """Add messages such as "Use dollars instead of euros". Only a language model can tell whether they cancel one."""
     changes = [(fact, Wording(fact.content).terms) for fact in messages]
     for request in requests:
@@ -119,7 +126,24 @@ def _add_changes(requests: Iterable[StandingRequest], messages: Iterable[Fact]) 
         later = [pair for pair in related if locate_in_time(pair[0]) > locate_in_time(request.message)]
         for fact, _ in sorted(later, key=lambda pair: -pair[1])[:_CHANGES_PER_REQUEST]:
             yield StandingRequest(fact, [split_speaker(fact)[1]])
+        if (ending := _find_ending(request.message, endings)) is not None:
+            yield StandingRequest(ending, [split_speaker(ending)[1]])
         yield request
+
+
+def _find_ending(request: Fact, endings: list[Fact]) -> Fact | None:
+    """Find the message of a request's thread that may end its game or task, such as "The quiz is over"."""
+    terms = Wording(split_speaker(request)[1]).terms
+    bare = None
+    for ending in reversed(endings):
+        if ending.thread != request.thread or locate_in_time(ending) <= locate_in_time(request):
+            continue
+        own = Wording(split_speaker(ending)[1]).terms
+        if own & terms:
+            return ending
+        if bare is None and len(own) <= _BARE_ENDING_TERMS_MAX:
+            bare = ending
+    return bare
 
 
 def _list_messages(source: FactSource, view: TimeView, cues: Iterable[str], bytes_max: int) -> list[Fact]:

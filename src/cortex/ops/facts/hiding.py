@@ -38,12 +38,12 @@ def plan_hiding(tx: Tx, ctx: Context, messages: Iterable[Fact]) -> Hiding:
     return Hiding(tuple(by_id), records, source_messages.describe_hidden(by_id))
 
 
-async def plan_for_statement(ctx: Context, fact_id: str) -> Hiding:
+async def plan_for_statement(ctx: Context, fact_id: str, kept_text: str = "") -> Hiding:
     """Plan for a fact that is about to be retracted or corrected, and for its repeats."""
 
     def read(tx: Tx) -> Hiding:
         ids = [fact_id, *(repeat.id for repeat in list_repeats(tx, [fact_id]))]
-        return plan_hiding(tx, ctx, source_messages.list_sources(tx, ids))
+        return plan_hiding(tx, ctx, source_messages.list_sources(tx, ids, kept_text))
 
     return await ctx.database.read(read)
 
