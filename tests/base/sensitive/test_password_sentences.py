@@ -91,3 +91,72 @@ def test_a_password_is_found_behind_a_long_run_of_one_pattern(part: str) -> None
     text = part * (50_000 // len(part)) + "\npw hunter2"
 
     assert len(text) == credentials.find(text)[-1].end
+
+
+KEY = "9f86d081884c7d65" + "9a2feaa0c55ad015"
+KEY_SENTENCES = [
+    *(
+        "密钥：{}",
+        "密钥是{}。",
+        "Token 的值是 {}",
+        "API key：{}",
+        "AppSecret：{}",
+        "APIキーは{}です",
+        "토큰은 {}입니다",
+    ),
+    *("токен: {}", "Токен для стейджинга: {}", "токен бота: {}", "ключ API — {}", "секретный ключ: {}"),
+    *(
+        "der Token ist {}",
+        "Der API-Schlüssel lautet {}.",
+        "de API-sleutel is {}",
+        "klucz API to {}",
+    ),  # codespell:ignore
+    *("el token es {}", "le jeton est « {} »", "a chave da API é {}", "la chiave API è {}", "API anahtarı: {}"),
+    *("kunci API adalah {}", "token là {}", "टोकन {} है", "مفتاح API هو {}", "توکن: {}", "โทเค็นคือ {}"),
+]
+
+
+@pytest.mark.parametrize("form", KEY_SENTENCES)
+@pytest.mark.parametrize("key", [KEY, "Zx81kkQ7pL3mW9vB"])
+def test_key_is_redacted_in_every_language(form: str, key: str) -> None:
+    text = form.format(key)
+
+    assert redact(text, credentials.find_recognisable(text)) == form.format("[secret removed]")
+
+
+@pytest.mark.parametrize(
+    ("form", "password"),
+    [
+        ("密码是{}", "春天2024"),
+        ("密码是“{}”", "芝麻开门"),
+        ("密码：{}。", "我爱北京520"),
+        ("비밀번호는 {}입니다", "사랑해1234"),
+    ],
+)
+def test_password_in_an_unspaced_script_is_redacted(form: str, password: str) -> None:
+    text = form.format(password)
+
+    assert redact(text, credentials.find(text)) == form.format("[password removed]")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "| Build | PASS | **PASS** |",
+        "| Build | pass | 1m32s0 |",
+        "| PASS | test_a1b2 |",
+        "--- PASS: TestParse2Args (0.00s)",
+        "| Password | **Required** |",
+        '密码："请输入密码"',
+        "密码是长度128位",
+        f"ключ: {KEY}",
+        "token = load2FromV3Store4X(path)",
+    ],
+)
+def test_result_or_description_is_no_credential(text: str) -> None:
+    assert credentials.find(text) == ()
+
+
+@pytest.mark.parametrize("form", ["| pass | {} |", "| db | DB_PASS | {} |", "PASS: {}"])
+def test_pass_is_still_a_label(form: str) -> None:
+    assert list_leaks([form], "Zx81kkq7") == []

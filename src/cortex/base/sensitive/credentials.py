@@ -9,12 +9,11 @@ page that repeats one word, and it depends on an HTTP client.
 
 import binascii
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 
-from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, secret_values
+from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, password_words, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match, find_exhaustively, is_note
-from cortex.base.sensitive.password_words import TOPIC_WORDS
 from cortex.base.sensitive.token_formats import get_token_pattern, identify_token
 
 _WORD_CHARS_MIN = 20
@@ -98,6 +97,21 @@ _VALUE = compile_lazily(
     r"(?P<value>(?(quote)(?:(?!(?P=quote))(?:\\\S|\S)){6,256}+|[^\s\"'`\\,;]{6,256}+))",
     re.ASCII,
 )
+# The same in other languages. They need a value that looks like a key, so few texts have to compile these patterns.
+_KEY_RUN = b"x" * secret_values.SECRET_CHARS_MIN
+_KEY = compile_lazily(rf"[A-Za-z0-9+/_-]{{{secret_values.SECRET_CHARS_MIN},256}}+")
+_TRANSLATED_NAME = compile_lazily(password_words.KEY_LABELS)
+_TRANSLATED_VALUE = compile_lazily(
+    r"(?:(?P<sign>[^\W0-9]{0,4}[\"'`*]{0,2} ?[:：=](?:\*\*)?)"
+    rf"|(?P<told>(?: (?:{'|'.join(sorted(password_words.OWNER_WORDS))})(?: [\w-]{{1,24}}){{1,3}}?"
+    r"|(?: (?![ -~]))?[^\W0-9]{0,12}?)"
+    rf"(?: (?:{'|'.join(password_words.TRANSLATED_LINKS)}):? | ?(?:{password_words.UNSPACED_LINKS})[:：]?| ?[:：]))"
+    r"|(?P<bare>\w?[ \t]|(?<![!-~])))"
+    r"[ \t]{0,4}+(?P<quote>[\"'`„“「]|«\s?)?(?P<value>[A-Za-z0-9+/_=.-]{16,256}+)(?![(\[])"
+)
+# "PASS" is also a test's result: in a table, where a label would begin its row, and before the name of a test.
+_TEST_RESULT = compile_lazily(r"(?:\bPASS|[^\s|] *\| *(?i:pass))(?= *\|)|\bPASS(?=[:*]+ +(?i:test))")
+_CELL_CHARS_MAX = 80
 # Every reportable value contains a digit, irregular capitals or an inner symbol.
 _SECRET_HINT = compile_lazily(r"[0-9]|[a-z][A-Z]|[!#$%^&*?~|+]\w")
 # Sequences that end an unquoted value, even if they might be part of it: `</password>`, `&next=`, and `)` in code.
@@ -155,7 +169,8 @@ def _list_recognisable(text: str) -> list[Match]:
 
 def _list_matches(text: str, *, skips_ids: bool = False) -> list[Match]:
     matches: list[Match] = []
-    if _LONG_RUN in text.encode("ascii", "replace").translate(_MASK_WORDS):
+    words = text.encode("ascii", "replace").translate(_MASK_WORDS)
+    if _LONG_RUN in words:
         for word in _LONG_WORD().finditer(text):
             matches += _find_in_word(text, *word.span())
         if "PRIVATE KEY" in text:
@@ -165,7 +180,10 @@ def _list_matches(text: str, *, skips_ids: bool = False) -> list[Match]:
     if "@" in text or "=" in text:
         matches += connection_strings.find_passwords(text, lowered)
     if _contains_any(lowered, _NAME_PARTS):
-        matches += _find_named_values(text, lowered, skips_ids=skips_ids)
+        matches += _find_named_values(text, _list_names(text, lowered), _VALUE, skips_ids=skips_ids)
+    if _KEY_RUN in words and _contains_any(lowered, password_words.KEY_STEMS) and _has_key(text):
+        names = _TRANSLATED_NAME().finditer(lowered)
+        matches += _find_named_values(text, names, _TRANSLATED_VALUE, skips_ids=skips_ids)
     if password_sentences.mentions_password(lowered):
         matches += password_sentences.find_passwords(text, lowered)
     if password_syntax.may_have_password(lowered):
@@ -236,13 +254,23 @@ def _find_before_addresses(text: str) -> Iterator[Match]:
             yield Match("password", *login.span("password"))
 
 
-def _find_named_values(text: str, lowered: str, *, skips_ids: bool) -> Iterator[Match]:
+def _list_names(text: str, lowered: str) -> Iterable[re.Match[str]]:
     first = _NAME().search(lowered)
     if first is None or _SECRET_HINT().search(text, first.end()) is None:
-        return
-    for name in _NAME().finditer(lowered, first.start()):
-        assignment = _VALUE().match(text, name.end())
-        if assignment is None or (name[0] == "pass" and assignment["sign"] is None):  # "pass" is also a verb
+        return ()
+    return _NAME().finditer(lowered, first.start())
+
+
+def _has_key(text: str) -> bool:
+    return any(any(map(str.isdigit, run)) and secret_values.is_key(run) for run in _KEY().findall(text))
+
+
+def _find_named_values(
+    text: str, names: Iterable[re.Match[str]], values: Callable[[], re.Pattern[str]], *, skips_ids: bool
+) -> Iterator[Match]:
+    for name in names:
+        assignment = values().match(text, name.end())
+        if assignment is None or (name[0] == "pass" and _is_verb_or_result(name, assignment)):
             continue
         value = _extract_value(assignment)
         kind = "password" if name[0].startswith(("pass", "pwd")) else "secret"
@@ -259,6 +287,14 @@ def _find_named_values(text: str, lowered: str, *, skips_ids: bool) -> Iterator[
             (kind == "password" and assignment["bare"] is None) or secret_values.is_key(value)
         ):
             yield Match(kind, start, start + len(value))
+
+
+def _is_verb_or_result(name: re.Match[str], assignment: re.Match[str]) -> bool:
+    """Check whether "pass" is the verb, or the result of a test."""
+    if assignment["sign"] is None:
+        return True
+    results = _TEST_RESULT().finditer(assignment.string, max(0, name.start() - _CELL_CHARS_MAX), assignment.end())
+    return any(result.start() <= name.start() < result.end() for result in results)
 
 
 def _is_page_token(name: re.Match[str], value: str) -> bool:
@@ -279,7 +315,7 @@ def _extract_value(assignment: re.Match[str]) -> str:
 def _is_reference(assignment: re.Match[str], value: str) -> bool:
     """Check whether the value only describes or refers to a secret, in words or in code."""
     if assignment["told"] is not None:
-        is_topic = assignment["told"].split()[0] in TOPIC_WORDS and not secret_values.is_key(value)
+        is_topic = assignment["told"].split()[0] in password_words.TOPIC_WORDS and not secret_values.is_key(value)
         if is_topic or secret_values.is_technical_name(value):
             return True
     return assignment["quote"] is None and secret_values.is_code(value)

@@ -41,6 +41,11 @@ _WORD = compile_lazily(
     rf"|(?P<unspaced>{_UNSPACED}{{1,16}}+)、?"
     rf"|(?P<plain>{_SPACED}{{1,128}}+))"
 )
+# A password in those scripts is a quoted word, or has a number. Otherwise it reads like a description.
+_UNSPACED_VALUE = compile_lazily(
+    rf" ?(?:[:：]|(?:{password_words.UNSPACED_LINKS})[:：]?) ?(?:[\"'“‘「『](?P<quoted>{_UNSPACED}{{4,16}}+)[\"'”’」』]"
+    rf"|(?P<numbered>{_UNSPACED}{{1,8}}+[0-9]{{3,16}}+[!@#$%^&*]?))"
+)
 _CLAUSE_END = compile_lazily(
     rf"[\"'`”]?\s?(?:\Z|[\n，。、；،।۔]|[.,;!)](?!\w)|{'|'.join(password_words.CLOSING_VERBS)}|(?:and|for|on|to) )"
 )
@@ -117,6 +122,8 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
     at = name.end()
     if (inserted := _APPOSITION().match(text, at)) and _looks_like_password(inserted[1]) and _looks_strong(inserted[1]):
         return Match("password", *inserted.span(1))
+    if (unspaced := _match_unspaced(text, name)) is not None:
+        return unspaced
     while at <= stop and len(between) < _CLAUSE_WORDS_MAX and (word := _WORD().match(text, at)):
         kind = word.lastgroup or ""
         start = word.start(kind)
@@ -133,6 +140,16 @@ def _find_after(text: str, name: re.Match[str], stop: int) -> Match | None:
         between += [value.lower(), ":"] if value and raw.endswith(":") else [raw.rstrip("*").lower()]
         at = word.end()
     return None
+
+
+def _match_unspaced(text: str, name: re.Match[str]) -> Match | None:
+    """Find a password in Chinese, Japanese, Korean or Thai letters."""
+    value = None if text.isascii() else _UNSPACED_VALUE().match(text, name.end())
+    if value is None or not _CLAUSE_END().match(text, value.end()):
+        return None
+    if value["quoted"] and name[0][:2] in value["quoted"]:  # a form's text, such as "enter your password"
+        return None
+    return Match("password", *value.span(value.lastgroup or 0))
 
 
 def _is_assignment(name: re.Match[str], between: list[str], word: str) -> bool:

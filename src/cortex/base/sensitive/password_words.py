@@ -1,4 +1,4 @@
-"""The words for "password" and the words that introduce its value, in lowercase, in widely used languages.
+"""The words for "password" and "API key", and those that introduce their values, in lowercase, in many languages.
 
 The languages are Arabic, Bengali, Chinese, Dutch, English, French, German, Hindi, Indonesian, Italian, Japanese,
 Korean, Persian, Polish, Portuguese, Russian, Spanish, Thai, Turkish, Urdu and Vietnamese.
@@ -30,14 +30,26 @@ AMBIGUOUS_NAMES = frozenset({"pass", "clave", "parola", "sandi", "pwd"})
 # Next to one of these words, an ambiguous name does mean a password: "la clave del wifi".
 PROTECTED_THINGS = frozenset(_split_words("wifi wi-fi router admin administrador root servidor server usuario vpn"))
 
-# Words between "password" and its value, such as "is" and "changed to".
-LINKS = frozenset(
-    _split_words("""
-    : ： = - – — -> => → is was to now be remains still ist lautet war jetzt wurde auf es era ahora será
-    est était c'est é è agora
-    changed set has been это теперь adalah yaitu menjadi jest là هي هو है হল হলো হচ্ছে
-    """)
+# The words for "token" and "secret key", and those for "key", which is a label only beside "API" or "secret".
+_TOKEN_NAMES = _split_words(
+    "token secret jeton токен 密钥 密鑰 秘钥 金鑰 令牌 トークン 토큰 โทเค็น टोकन টোকেন توكن توکن ٹوکن"
 )
+_KEY_NAMES = _split_words(
+    "key schlüssel sleutel clave clé chave chiave klucz anahtar kunci khóa ключ キー 키 คีย์ कुंजी مفتاح کلید"
+)
+_KEY_KINDS = "api|secr[eè]t|segret|geheim|zugangs|acc[eè]s|секретн|доступ|シークレット|アクセス|비밀|액세스"
+KEY_STEMS = (*_TOKEN_NAMES, *_KEY_NAMES)
+KEY_LABELS = (
+    rf"(?:{_KEY_KINDS})\w{{0,2}}[ -]?(?:{'|'.join(_KEY_NAMES)})"
+    rf"|(?:{'|'.join(_KEY_NAMES)}) (?:d[aei] |d['’])?(?:{_KEY_KINDS})|{'|'.join(_TOKEN_NAMES)}"
+)
+
+# Words between "password" and its value, such as "is" and "changed to".
+TRANSLATED_LINKS = _split_words("""
+    – — is to ist lautet war jetzt wurde auf es era ahora será est était c'est é è agora
+    это теперь adalah yaitu menjadi jest là هي هو है হল হলো হচ্ছে
+    """)
+LINKS = frozenset((*TRANSLATED_LINKS, *_split_words(": ： = - -> => → was now be remains still changed set has been")))
 UNSPACED_LINKS = (
     r"(?:已经?|现在|默认|就|都|还)?(?:是|(?:修?改|更改|设置?|設定?|重置|换)?[为為成]了?)|[はをが는은를가]|คือ"
 )

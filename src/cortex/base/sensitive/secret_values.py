@@ -8,7 +8,7 @@ _PASSWORD_CHARS_MIN = 6
 _PASSWORD_DISTINCT_MIN = 4
 _OWN_DIGITS_MIN = 3
 _OWN_LETTERS_MIN = 2
-_SECRET_CHARS_MIN = 16
+SECRET_CHARS_MIN = 16
 _SECRET_TURNS_MIN = 0.25
 
 _PIECES = compile_lazily(r"[A-Z]?[a-z]+|[A-Z]+|[0-9]+")
@@ -81,7 +81,7 @@ def is_weak_password(value: str) -> bool:
 def is_password(value: str) -> bool:
     if len(value) < _PASSWORD_CHARS_MIN or is_placeholder(value) or is_variable(value):
         return False
-    mixed = any(map(str.isdigit, value)) or _is_mixed(value)
+    mixed = any(map(str.isdigit, value)) or _is_mixed(value.strip("*"))  # asterisks around a word are emphasis
     return mixed and any(map(str.isalpha, value)) and len(set(value)) >= _PASSWORD_DISTINCT_MIN
 
 
@@ -99,7 +99,7 @@ def is_placeholder(value: str) -> bool:
 
 def is_key(value: str) -> bool:
     """Check whether a value looks machine-generated. Many harmless things are also called a token or a secret."""
-    if len(value) < _SECRET_CHARS_MIN:
+    if len(value) < SECRET_CHARS_MIN:
         return False
     return _HEX().fullmatch(value) is not None or _is_mixed(value)
 
