@@ -1,6 +1,7 @@
 """Following the memory folders of Claude Code and Codex."""
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -66,6 +67,22 @@ def follow(home: Home, host: str = "claude-code") -> list[str]:
 
 def start(home: Home, host: str, session: str) -> str:
     return home.answer(host, "SessionStart", FOLLOW, session_id=session)
+
+
+@pytest.mark.parametrize("way", ["replace", "correct"])
+@pytest.mark.parametrize("name", ["MEMORY.md", "backups.md"])
+def test_client_is_warned_of_its_outdated_note_until_it_edits_it(home: Home, notes: Path, way: str, name: str) -> None:
+    old, new = (f"Backups are kept for {days} days." for days in (7, 30))
+    (notes / name).write_text(f"- {old}\n")
+    follow(home)
+    (note,) = home.private_facts()
+    assert "Your own note" not in start(home, "claude-code", "before")
+    home.run(*(("store", new, "--replaces", note.id) if way == "replace" else ("revise", note.id, new)))
+
+    assert re.search(f"Your own note ..{old}.*{name}.. is outdated", start(home, "claude-code", "after"))
+    assert "Your own note" not in start(home, "codex", "other")
+    (notes / name).write_text(f"- {new}\n")
+    assert "Your own note" not in start(home, "claude-code", "edited")
 
 
 def test_note_is_stored_revised_ended_and_restored(home: Home, notes: Path) -> None:

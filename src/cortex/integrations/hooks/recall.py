@@ -4,7 +4,7 @@ import os
 import time
 import zlib
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -83,6 +83,11 @@ def answer_start(
     if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
     notes = [*notes, *_mention_proposals(event, found, notices)]
+    if event.host in captured.FOLLOWED_CLIENTS:
+        from cortex.integrations.hooks import outdated_notes  # a prompt does not need it
+
+        with suppress(CortexError), closing(files), files.read_private() as tx:  # the selection has reported any damage
+            notes += outdated_notes.describe_outdated(tx, event.host, location.name) if tx else []
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)
