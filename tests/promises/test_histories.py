@@ -193,7 +193,7 @@ def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
     assert receipt.state == "scrubbed"
     assert receipt.erased == [latest.id]
     assert set(receipt.copies) == {replaced.id, earlier.id, private.id}
-    assert f"current again: {earlier.id[-8:]}" in receipt.note
+    assert list_texts(memory) == [ILL]
 
 
 @pytest.mark.parametrize("named", [0, 1])

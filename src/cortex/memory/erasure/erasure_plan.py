@@ -137,8 +137,8 @@ class ErasurePlan(NamedTuple):
     copies: list[str]
     files: list[str]
     projects: set[str]
-    # The (project, key) pairs whose current value is erased.
-    keys: list[tuple[str, str]]
+    # The previous values of the erased facts' keys. They end too, since only a retraction brings a value back.
+    outdated: list[str]
     first_recorded_at: str
     text: ForgottenText
     has_headings: bool = False
@@ -182,7 +182,6 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
         kept |= _read_facts(tx, histories.collect_ids(tx, added))
         kept = {one: revisions for one, revisions in kept.items() if one not in erased}
         copies = {one: revisions for one, revisions in copies.items() if one not in erased}
-    current = [revisions[-1] for one, revisions in erased.items() if versions.is_current(tx, one, now)]
     files = _list_files(tx, recorded)
     return ErasurePlan(
         erased=sorted(erased, key=lambda one: (one not in learned, erased[one][-1].valid_from, erased[one][0].rev)),
@@ -191,7 +190,7 @@ def plan_erasure(tx: Tx, fact_ids: Sequence[str], reach: ProjectAccess, now: str
         copies=list(copies),
         files=files,
         projects={revisions[0].project for revisions in erased.values()},
-        keys=[(one.project, one.part.key) for one in current if one.part.key],
+        outdated=versions.list_outdated(tx, {one for one, revisions in erased.items() if revisions[-1].part.key}, now),
         first_recorded_at=min((revisions[0].recorded_at for revisions in erased.values()), default=now),
         text=text,
         has_headings=any(revisions[0].part.split_label()[0] for revisions in recorded.values()),

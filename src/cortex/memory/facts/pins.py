@@ -17,7 +17,8 @@ IS_PINNED = f"(r.retired_at IS NULL AND {marks.build_is_marked_sql(PIN)})"
 # SQL for the ids of pinned facts in all projects. It includes facts that were later ended, retracted or forgotten.
 PINNED_IDS = marks.select_marked_sql(PIN)
 
-_PREVIOUS_VALUE = (
+# The id of the value that a fact's key had before it.
+PREVIOUS_VALUE = (
     "SELECT o.fact_id FROM revision AS r JOIN revision AS o ON o.project_id = r.project_id AND o.key = r.key"
     " AND o.retired_at IS NULL AND (o.valid_from, o.rev) < (r.valid_from, r.rev)"
     " WHERE r.fact_id = ? AND r.retired_at IS NULL ORDER BY o.valid_from DESC, o.rev DESC LIMIT 1"
@@ -54,7 +55,7 @@ def pass_pin(tx: Tx, log: LogAppender, old_id: str, new_id: str, project: str) -
 
 
 def pass_pin_by_key(tx: Tx, log: LogAppender, new_id: str, project: str) -> None:
-    if (previous := query_value(tx, _PREVIOUS_VALUE, (new_id,))) is not None:
+    if (previous := query_value(tx, PREVIOUS_VALUE, (new_id,))) is not None:
         pass_pin(tx, log, str(previous), new_id, project)
 
 

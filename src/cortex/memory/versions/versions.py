@@ -1,12 +1,12 @@
 """The current version of a statement, and the earlier versions that must not take its place."""
 
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Container, Iterable
 from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import facts
-from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts import file_parts, lookup, pins
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import RevisionContent
@@ -73,6 +73,12 @@ def list_shadowed(tx: Tx, fact_id: str, now: str) -> list[str]:
     """Return the other versions of a fact that only a later value of their key keeps from being current."""
     others = dict.fromkeys([*histories.collect_ids(tx, [fact_id])[1:], *list_same_entry(tx, fact_id)])
     return [one for one in others if is_shadowed(tx, one, now, [fact_id])]
+
+
+def list_outdated(tx: Tx, removed: Collection[str], now: str) -> list[str]:
+    """Return the values that preceded these facts under their keys, and that would be current without them."""
+    previous = (str(one) for fact_id in removed for (one,) in tx.execute(pins.PREVIOUS_VALUE, (fact_id,)).fetchall())
+    return [one for one in previous if one not in removed and is_shadowed(tx, one, now, removed)]
 
 
 def is_shadowed(tx: Tx, fact_id: str, now: str, removed: Container[str]) -> bool:

@@ -105,7 +105,6 @@ class ErasureOutcome(Struct):
     # What remains. `copies` may include facts that a later step erased.
     copies: list[str] = []
     hidden_messages: list[str] = []
-    revived: list[str] = []
     files_left: list[Path] = []
     replica_folders: list[str] = []
     backups: list[KeptCopy] = []
@@ -233,8 +232,6 @@ def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     yield from _describe_plans(outcome, "Also erased:")
     yield from describe_hidden(_merge(outcome.hidden_messages))
     yield from outcome.unselected
-    if revived := _drop_erased(outcome, outcome.revived):
-        yield f"An earlier value of the same key is current again: {_format_ids(revived)}."
     yield from _describe_traces(outcome)
     yield from _describe_server(outcome)
     if (outcome.erased or outcome.is_repeated) and not outcome.server_receipts:  # a server's note says this
