@@ -10,8 +10,9 @@ import pytest
 from tests.cli.test_cli_project_documents import SHOP
 from tests.cli.witnessed import WitnessedCompany, has_text, list_offers, read_state
 
+from cortex.errors import NotFound
 from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.read import ListFacts
+from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 
 OLD = "Invoices are sent on the 3rd"
@@ -52,6 +53,76 @@ def test_lost_writes_are_offered_and_not_resent(company):
     (fact,) = (fact for fact in company.server.call(ListFacts(project=SHOP)).facts if fact.content == ZEBRA)
     assert (fact.type, fact.tags) == ("decision", ["ops"])
     assert len(list_texts(company)) == 4
+
+
+@pytest.mark.parametrize("admit", ["open", "reviewed"])
+def test_erasure_of_a_fact_that_was_shared_again_outlasts_a_later_backup(company, admit):
+    company.server.store(OLD, project=SHOP)
+    company.server.call(SetProject(project=SHOP, admit=admit, yes=True))
+    ben = company.join("ben")
+    early = company.back_up()
+    lost_id = ben.store(ZEBRA)
+    late = company.server.back_up(company.team.folder / "late.db")
+    company.server.restore(early)
+    ben.run("ledger", "accept")
+    share_offers(ben)
+    (shared,) = (fact for fact in ben.ask("list")["facts"] if fact["content"] == ZEBRA)
+    company.server.call(ForgetFact(id=shared["id"]))
+
+    company.server.restore(late)
+
+    with pytest.raises(NotFound, match="was forgotten"):
+        company.server.call(ShowFact(id=lost_id))
+
+
+def test_naming_a_colleagues_lost_fact_does_not_erase_it(company):
+    ana = company.join("ana")
+    early = company.back_up()
+    lost_id = ana.store(ZEBRA)
+    late = company.server.back_up(company.team.folder / "late.db")
+    company.server.restore(early)
+    ben = company.join("ben")
+    ben.run("forget", ben.store(OLD, "--meta", json.dumps({"cortex.lost_id": lost_id})))
+
+    company.server.restore(late)
+
+    assert list_texts(company) == [ZEBRA]
+
+
+@pytest.mark.parametrize("is_reachable", [True, False])
+def test_disconnect_revives_nothing_that_the_team_removed(company, is_reachable):
+    ben = company.team.join("ben", follow=False)
+    ben.store("The port is 80", "--key", "port")
+    ben.store("The port is 8080", "--key", "port")
+    ben.store(ZEBRA)
+    ben.store(OLD)
+    ben.run("connect", company.server.url, "--key", company.keys["ben"], "--yes")
+    ids = {fact.content: fact.id for fact in company.server.call(ListFacts(project=SHOP)).facts}
+    company.server.call(ForgetFact(id=ids[ZEBRA]))
+    company.server.call(RetractFact(id=ids["The port is 8080"]))
+    if not is_reachable:
+        ben.run("recall")
+        company.server.stop_serving()
+
+    report = ben.run("disconnect")
+
+    assert [fact["content"] for fact in ben.ask("list")["facts"]] == [OLD]
+    assert not has_text(ben, "zebrafinch")
+    assert ("may include facts that the team has recently removed" in report) != is_reachable
+
+
+def test_ended_copy_is_not_uploaded_again(company):
+    ben = company.team.join("ben", follow=False)
+    ben.store(OLD)
+    connect = ("connect", company.server.url, "--key", company.keys["ben"], "--yes")
+    ben.run(*connect)
+    (upload,) = company.server.call(ListFacts(project=SHOP)).facts
+    company.server.call(ReviseFact(id=upload.id, content=NEW))
+    ben.run("disconnect")
+
+    ben.run(*connect)
+
+    assert [fact["content"] for fact in ben.ask("list")["facts"]] == [NEW]
 
 
 def test_upload_of_connect_is_offered(company):
@@ -204,6 +275,28 @@ def test_tampered_text_does_not_withdraw_the_true_copy(company):
     ben.run("status")
 
     assert has_text(ben, "zebrafinch")
+
+
+def test_contributors_repeat_changes_nothing_in_a_reviewed_project(company):
+    admitted = company.server.store(OLD, project=SHOP, key="invoices")
+    company.server.call(SetProject(project=SHOP, admit="reviewed", yes=True))
+    ben = company.join("ben")
+
+    repeat = ben.ask("store", OLD)
+
+    assert (repeat["id"], repeat["actor"]) == (admitted.id, admitted.actor)
+    assert (repeat["revision"], repeat["repeated_at"], repeat["caveats"]) == (1, None, [])
+
+
+def test_contributor_who_forgets_an_admitted_value_revives_none(company):
+    company.server.store(OLD, project=SHOP, key="invoices")
+    ben = company.join("ben")
+    fact_id = ben.store(NEW, "--key", "invoices")
+    company.server.call(SetProject(project=SHOP, admit="reviewed", yes=True))
+
+    ben.run("forget", fact_id)
+
+    assert list_texts(company) == []
 
 
 def test_lost_proposal_keeps_its_key_and_what_it_replaces(company):

@@ -6,6 +6,7 @@ import re
 import pytest
 from client_sessions import SESSIONS, begin_session, list_contents, list_facts
 
+from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.integrations.hooks import save_queue
 
@@ -29,7 +30,7 @@ def find_rule(home, text):
 
 def list_by_date(home):
     rules = list_facts(home, "--tag", "from-prompt")
-    return [rule["content"] for rule in sorted(rules, key=lambda rule: rule["valid_from"])]
+    return [rule["content"] for rule in sorted(rules, key=lambda rule: rule["repeated_at"] or rule["valid_from"])]
 
 
 def list_marked_later(reply):
@@ -71,6 +72,16 @@ def test_restated_rule_without_a_word_of_change_is_the_latest(home):
     (later,) = [line for line in read_briefing(home).splitlines() if "later" in line and "packages" in line]
 
     assert npm in later
+
+
+def test_restated_rule_keeps_its_start(home):
+    state_rules(home, NPM)
+    between = times.now()
+    state_rules(home, NPM)
+
+    hits = json.loads(home.run("search", "install packages", "--as-of", between, "--json"))["hits"]
+
+    assert [hit["fact"]["content"] for hit in hits] == [NPM]
 
 
 def test_repeated_rule_is_briefed_once(home):

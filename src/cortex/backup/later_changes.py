@@ -17,6 +17,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ingest.imports import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
 from cortex.memory.facts import file_parts, lookup, team
+from cortex.memory.gate.audience import find_first_writer
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.messages.rules import WITHDRAWN
 from cortex.memory.model import Fact
@@ -300,8 +301,14 @@ class LaterChanges:
         if self.private.backup is not None:
             found.update(histories.collect_ids(self.private.backup, found))
             found.update([histories.find_shared_id(self.private.backup, one) or one for one in found])
-        if self.shared.backup is not None:
-            found.update(histories.collect_ids(self.shared.backup, found))
+        if (backup := self.shared.backup) is not None:
+            if (current := self.shared.current) is not None:
+                links = [(one, lost) for one in found for lost in histories.list_lost_ids(current, one)]
+                # Anyone can name an id, so the link counts only for the same person's fact.
+                found.update(
+                    lost for one, lost in links if find_first_writer(current, one) == find_first_writer(backup, lost)
+                )
+            found.update(histories.collect_ids(backup, found))
         return found
 
     def list_erasures(self, side: Side) -> list[str]:

@@ -19,6 +19,9 @@ CONTINUED_BY = f"{PREFIX}08"  #: The link to its later version
 SHARED_AS = f"{PREFIX}09"  #: The link from a private fact to the shared one
 SHARED_FROM = f"{PREFIX}0a"  #: The link from a shared fact to the private one
 SHARE_FORGOTTEN = f"{PREFIX}0b"  #: The shared fact was forgotten
+SHARED_AGAIN = f"{PREFIX}10"  #: The link to the id under which a restore of the server lost the fact
+# The `meta` key with which a clone names that id.
+LOST_ID_KEY = "cortex.lost_id"
 # The marks of `memory/versions/moves.py`.
 MOVED = f"{PREFIX}0c"  #: The fact was moved to another project
 MOVE_SPARED = f"{PREFIX}0d"  #: An admin skipped its erasure, which spares the moved copy
@@ -35,6 +38,8 @@ RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
 FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported from a published commit
 FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds only a hash of the path
+# The mark of `memory/facts/repeats.py`.
+REPEATED = f"{PREFIX}24"  #: A fact was stated again. The value is the time, in microseconds since 1970
 # The marks of `ops/sync/forgotten_imports.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions

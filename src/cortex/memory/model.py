@@ -98,6 +98,12 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
     caveats: list[str] = []
+    repeated_at: Annotated[str | None, Meta(description="When it was last stated again.")] = None
+
+    @property
+    def stated_at(self) -> str:
+        """The time of its last statement, which decides whether it is later than another fact."""
+        return max(self.valid_from, self.repeated_at or "")
 
 
 def get_git_state(meta: dict[str, Any] | None) -> dict[str, Any]:

@@ -189,7 +189,7 @@ def _format_tail(fact: Fact, screen: Screen, source: str = "") -> str:
     author = fact.actor
     if (committer := team.find_author(fact.content, fact.meta)) and not author.startswith(committer):
         author = f"{committer} as read by {author}"
-    return f"  ({source or one_line(author)}, {format_age(fact.valid_from, screen.now)}{labels})"
+    return f"  ({source or one_line(author)}, {format_age(fact.stated_at, screen.now)}{labels})"
 
 
 def _format_objection(fact: Fact) -> str:
@@ -455,8 +455,6 @@ def format_include(rule: IncludeRule) -> str:
 
 def render_renamed_project(summary: RenamedProject, screen: Screen) -> Iterator[str]:
     yield _format_project(summary, screen)
-    if summary.admitted:
-        yield f"note: this admitted {format_count(summary.admitted, 'fact')}, because the project is reviewed"
 
 
 def _format_project(summary: ProjectSummary, screen: Screen) -> str:
@@ -487,6 +485,7 @@ def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
         *((("tags", ", ".join(fact.tags)),) if fact.tags else ()),
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
+        *((("repeated", _format_time(fact.repeated_at, screen)),) if fact.repeated_at is not None else ()),
         ("recorded", f"{_format_time(fact.recorded_at, screen)} by {fact.actor}"),
         *((("origin", fact.origin.describe()),) if fact.origin is not None else ()),
         *((("proven by", fact.origin.key),) if fact.origin is not None and fact.origin.key else ()),
@@ -514,7 +513,7 @@ def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
         # Earlier revisions were retired by their successors. Only the last one can have been retracted.
         current = structs.replace(fact, retired_at=None) if fact is not revisions[-1] else fact
         if screen.width is not None:  # show the age of each revision, since they usually share one start
-            current = structs.replace(current, valid_from=fact.recorded_at)
+            current = structs.replace(current, valid_from=fact.recorded_at, repeated_at=None)
         yield format_fact_line(current, screen, f"  r{fact.revision}  ")
         if number == 0 or screen.width is None:  # scripts read one line per revision, in a fixed form
             continue
@@ -642,6 +641,6 @@ def _format_later_facts(later: list[Fact], screen: Screen, indent: str = "") -> 
 
         text = join_lines(shorten_fact(fact, _LATER_CHARS_MAX))
         disputed = ", objected to" if fact.objection else ""
-        about = f"({one_line(fact.actor)}, {format_age(fact.valid_from, screen.now)}{disputed})"
+        about = f"({one_line(fact.actor)}, {format_age(fact.stated_at, screen.now)}{disputed})"
         name = shorten_id(fact.id) + format_caveats(list_doubts(fact))
         yield screen.line([(f"{label} {name}  {text}  {about}", False)])

@@ -144,6 +144,8 @@ async def disconnect_projects(
                 await handover.remove_source(remote, source)
         for connection in removed:
             check = partial(_check_before_leaving, settings, connection)
+            if record.get(connection.url, ServerUploads()).links and (problem := (await check()).problem):
+                notes.append(f"your uploads may include facts that the team has recently removed: {problem}")
             notes += await addresses.leave_server(settings, connection, _remove_patterns(listed, patterns), check)
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:

@@ -14,6 +14,7 @@ from cortex.client.history.checking import HistoryClient
 from cortex.client.history.record import ServerHistory
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS
+from cortex.ledger.mark_entries import LOST_ID_KEY
 from cortex.memory.admission.proposals import read_proposed
 from cortex.memory.anchors import stored
 from cortex.memory.model import UNSHARED_KEY
@@ -63,7 +64,7 @@ def _build_offer(write: RecentWrite) -> StoreFact:
         if fact.valid_until is None or fact.valid_until > fact.recorded_at:
             values["valid_from"] = max(fact.valid_from, fact.recorded_at)
     meta = {name: value for name, value in (fact.meta or {}).items() if _is_offered(name)}
-    values["meta"] = meta | {UNSHARED_KEY: replaces}
+    values["meta"] = meta | {UNSHARED_KEY: replaces, LOST_ID_KEY: fact.id}
     return StoreFact(
         **values, project=fact.project, at=[], private=True, allow_secret=True, compare=False, detect_preference=False
     )

@@ -5,6 +5,7 @@ import os
 import time
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
@@ -13,7 +14,7 @@ from msgspec import Struct, structs
 from cortex.base import times
 from cortex.base.request_base import Request
 from cortex.base.system import file_lock, private_files
-from cortex.client.history import comparing, record
+from cortex.client.history import comparing, record, uploads
 from cortex.client.history.record import ServerHistory
 from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
 from cortex.ledger.heads import Head
@@ -65,6 +66,7 @@ async def check_history(client: HistoryClient) -> ServerHistory:
             history = (await run_check(client, folder)).history
         if history.problem is None:
             await _erase_offers(client, folder)
+            await uploads.settle_uploads(client.settings, client.call, partial(_send, client))
     except CortexError as error:
         return structs.replace(record.read_history(locate_server_folder(client.settings)), problem=error.message)
     return history

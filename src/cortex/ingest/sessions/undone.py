@@ -62,13 +62,13 @@ class UndoneTexts:
     def find_surviving(self, history: Sequence[Fact]) -> Fact | None:
         """Return the revision with the latest statement of a rule that was not taken back."""
         # A later date than the current one was taken back before, perhaps in another session.
-        kept = (fact for fact in history if fact.valid_from <= history[-1].valid_from and not self._is_undone(fact))
-        return max(kept, key=lambda fact: fact.valid_from, default=None)
+        kept = (fact for fact in history if fact.stated_at <= history[-1].stated_at and not self._is_undone(fact))
+        return max(kept, key=lambda fact: fact.stated_at, default=None)
 
     def _is_undone(self, revision: Fact) -> bool:
         """Check the prompt that is nearest to a revision's date. The hook and the client each read the clock."""
         prompts = self._rules[identify_statement(revision.content)]
-        at = parse_seconds(revision.valid_from)
+        at = parse_seconds(revision.stated_at)
         _, is_undone = min(prompts, key=lambda prompt: abs(prompt[0] - at), default=(at, False))
         return is_undone and (revision.meta or {}).get(captured.STATED_IN_KEY) == self.key
 

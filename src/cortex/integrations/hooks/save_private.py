@@ -154,8 +154,8 @@ async def retract_undone(config: Settings, session_id: str, session: ParsedSessi
             history = await ctx.database.read(partial(lookup.read_history, fact_id=fact_id))
             fact = history[-1]
             kept = texts.find_surviving(history) if fact.revision > 1 else None
-            if kept is not None and kept.valid_from < fact.valid_from:
-                await capturing.redate_rule(ctx, fact, kept)
+            if kept is not None and kept.stated_at < fact.stated_at:
+                await capturing.repeat_rule(ctx, fact, kept.stated_at, kept.meta)
             elif kept is None and is_unchanged and texts.include(fact):
                 retracted.append(fact.id)
         if retracted:
@@ -191,9 +191,9 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
     async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
         history = await ctx.database.read(partial(lookup.read_history, fact_id=rule.id))
-        is_restated = all(old.valid_from < rule.at for old in history)  # false if this entry is already saved
+        is_restated = all(old.stated_at < rule.at for old in history)  # false if this entry is already saved
         if is_restated and await ctx.database.read(partial(captured.is_in_force, fact_id=rule.id, text=rule.text)):
-            await capturing.redate_rule(ctx, history[-1], fact)
+            await capturing.repeat_rule(ctx, history[-1], rule.at, fact.meta)
         candidate_id = await ctx.database.read(lambda tx: _choose_candidate_id(tx, ctx.caller.project, rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=candidate_id)):

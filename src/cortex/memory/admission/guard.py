@@ -11,7 +11,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
-from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL
+from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL, SHARED_AGAIN
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.facts import lookup, marks, pins, team
@@ -20,8 +20,8 @@ from cortex.memory.gate import audience
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
 from cortex.memory.versions.replacements import REPLACED_BY
 
-# A suggestion for the review changes no fact, and the other mark only precedes an erasure.
-_HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES)
+# A suggestion for the review changes no fact, and the other marks only extend an erasure.
+_HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES, SHARED_AGAIN)
 # A check is a vote, so its admissions need no value of their own.
 _STATES = {"maintainer": 1, "publisher": 2, "server": 3, "checker": 3}
 _WRITTEN = (

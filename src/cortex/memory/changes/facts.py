@@ -252,7 +252,7 @@ def flush_recent(tx: Tx) -> None:
 def _make_fact(new: RevisionContent, number: int, position: EntryPosition, actor: str) -> Fact:
     """Build the Fact that was just written, without reading it from the database."""
     return lookup.decode_fact(
-        (new.id, new.project, *get_fact_fields(new), position.ts, None, number, actor, False, None, None)
+        (new.id, new.project, *get_fact_fields(new), position.ts, None, number, actor, False, None, None, None)
     )
 
 

@@ -16,7 +16,7 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import COPY_OUTDATED, is_of_kind_sql
-from cortex.memory.facts import fact_numbers, pins
+from cortex.memory.facts import fact_numbers, pins, repeats
 from cortex.memory.facts.application_data import MESSAGE_ID
 from cortex.memory.gate import labels
 from cortex.memory.gate.project_access import ProjectAccess
@@ -92,7 +92,7 @@ OUTDATED_MARK = (
 )
 COLUMNS = (
     f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {AUTHOR} || {_REPORTER},"
-    f" {pins.IS_PINNED}, {OUTDATED_MARK}, {_VOTES}"
+    f" {pins.IS_PINNED}, {repeats.REPEATED_AT}, {OUTDATED_MARK}, {_VOTES}"
 )
 
 
@@ -112,7 +112,7 @@ _decode_tags = msgspec.json.Decoder(list[str]).decode
 _decode_meta = msgspec.json.Decoder(dict[str, Any]).decode
 
 
-_ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "pinned")
+_ROW = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "pinned", "repeated_at")
 
 
 def decode_fact(row: tuple[Any, ...]) -> Fact:

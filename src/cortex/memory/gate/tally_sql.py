@@ -1,14 +1,13 @@
 """SQL for a revision's vote tally. It reads the local vote ledger, or on a device the copy of the hub's tallies."""
 
-from cortex.memory.model import PROPOSAL_KEY
 from cortex.votes.tally import LINEAR_DISPUTED, LINEAR_START
 
 # Matches the revisions (aliased `same`) that make the same statement as `r`. A revision that only ends or reopens a
 # replaced fact reuses the previous salt. It inherits that revision's author and votes, unless it extends the validity.
-# So does the revision that admits a proposal, although it may add a key.
+# So does one that admits a proposal or records a repeat's key, although it may add a key.
 SAME_STATEMENT = (
     "same.fact_id = r.fact_id AND same.number <= r.number AND same.salt = r.salt AND (same.fingerprint = r.fingerprint"
-    f""" OR instr(same.meta, '"{PROPOSAL_KEY}"') AND same.content = r.content)"""
+    " OR same.key IS NULL AND same.type = r.type AND same.content = r.content)"
     " AND ifnull(r.valid_until, '~') <= ifnull(same.valid_until, '~')"
 )
 # The number of earlier revisions that are searched for votes.

@@ -155,7 +155,7 @@ def _prefer_later_versions(facts: list[Fact]) -> list[Fact]:
     words = _list_long_words(best)
 
     def may_be_version(fact: Fact) -> bool:
-        if (times.parse(fact.valid_from) - times.parse(best.valid_from)).total_seconds() < TOGETHER_SECONDS:
+        if (times.parse(fact.stated_at) - times.parse(best.stated_at)).total_seconds() < TOGETHER_SECONDS:
             return False
         return len(words & _list_long_words(fact)) > _VERSION_WORDS_MIN * len(words)
 

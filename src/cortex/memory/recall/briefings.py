@@ -72,6 +72,7 @@ class Recalled(Result, frozen=True, kw_only=True):
     caveats: list[str] = []
     confidence: Confidence = "stated"
     record: RecordPart | None = None
+    repeated_at: str | None = None
 
 
 class Briefing(Result, frozen=True, kw_only=True):
@@ -271,7 +272,8 @@ def restore_fact(recalled: Recalled) -> Fact:
 def find_expiry(briefing: Briefing, now: str) -> str:
     """Return the next time that a fact's displayed age changes. Facts can also fade only at those times."""
     moment = times.parse(now)
-    changes = (fact_lines.find_next_age_change(times.parse(fact.valid_from), moment) for fact in briefing.facts)
+    stated = (max(fact.valid_from, fact.repeated_at or "") for fact in briefing.facts)
+    changes = (fact_lines.find_next_age_change(since, moment) for since in map(times.parse, stated))
     return min(changes, default=times.LAST)
 
 
@@ -296,7 +298,7 @@ def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], 
     merged = dict(later)
     for copy, first in repeated.items():
         if copy in later and first.id not in merged:
-            merged[first.id] = [fact for fact in later[copy] if fact.valid_from > first.valid_from]
+            merged[first.id] = [fact for fact in later[copy] if fact.stated_at > first.stated_at]
     return distinct, merged
 
 
@@ -338,4 +340,5 @@ def describe_line(
         source=fact.source,
         thread=fact.thread,
         record=read_record_part(fact),
+        repeated_at=fact.repeated_at,
     )

@@ -13,8 +13,9 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
+from cortex.ledger.mark_entries import REPEATED, is_of_kind_sql
 from cortex.memory.anchors.briefing import BriefingAnchors
-from cortex.memory.facts import change_order, lookup, pins
+from cortex.memory.facts import change_order, lookup, marks, pins
 from cortex.memory.gate import audience, gated
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import Filters
@@ -78,6 +79,14 @@ _VERIFIED_IDS = " UNION ALL ".join(
     " WHERE iif(resolved, resolved > 0, verdict = 'verified')"
     for table in ("vote_tally", "hub_verdict")
 )
+# Nor has the time of a repeat. The facts that were last repeated are read apart from the newest ones.
+_REPEATED_MAX = 30
+_REPEATED_ROWS = (
+    "(SELECT lower(hex(substr(m.digest, 1, 4))) || substr(m.subject, 9) AS id, max(m.ts) AS ts FROM transactions AS m"
+    f" WHERE {is_of_kind_sql(REPEATED)} AND m.ts <= :as_of GROUP BY m.subject) AS mark CROSS JOIN revision AS r"
+    f" INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = mark.id {gated.JOIN_PROJECT} AND NOT {ranks.IS_SECTION}"
+    f" AND r.type <> '{kept_sessions.TYPE}'"
+)
 _HAS_LATER = (
     "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats"
     f" AND (score >= {reading.REPLACED_SCORE} OR {reading.HAS_CURRENT_RULES}))"
@@ -140,6 +149,11 @@ def select_essentials(
     if apart:  # otherwise a prolific unvouched agent would crowd out the others
         vouched = open_reader(keep_vouched(narrow)).read_all_types()
         facts = [*vouched, *(fact for fact in facts if fact.id in apart)]
+    for source in keep_vouched(narrow):
+        if marks.is_in_use(source.tx, REPEATED):
+            latest = f"ORDER BY mark.ts DESC LIMIT {_REPEATED_MAX}"
+            repeated = gated.select_facts(source, view, _REPEATED_ROWS, {}, latest, limits.RECALL_FACT_CHARS)
+            facts = order_by_rank([fact for fact in facts if fact not in repeated], repeated, apart)
     if not has_types and (last := _find_last_session(sources, view)):
         facts = [last, *facts]
     facts += [fact for source in narrow for fact in _find_verified(*source, view)]
@@ -193,7 +207,7 @@ def order_by_rank(facts: Sequence[Fact], others: Sequence[Fact], apart: Collecti
 
 def find_pinned(sources: Sequence[FactSource], view: TimeView) -> list[Fact]:
     pinned = [fact for source in sources for fact in _read_pinned(source, view)]
-    return sorted(pinned, key=lambda fact: fact.valid_from, reverse=True)
+    return sorted(pinned, key=lambda fact: fact.stated_at, reverse=True)
 
 
 def _read_pinned(source: FactSource, view: TimeView) -> list[Fact]:

@@ -48,15 +48,13 @@ def find_defaults(facts: Sequence[Fact], now: datetime) -> LineDefaults:
         project=_find_commonest([fact.project for fact in own], majority) if own else None,
         type=_find_commonest([fact.type for fact in facts], len(facts)),
         actor=_find_commonest([fact.actor for fact in facts], majority),
-        age=_find_commonest([format_age(fact.valid_from, now) for fact in facts], len(facts)),
+        age=_find_commonest([format_age(fact.stated_at, now) for fact in facts], len(facts)),
     )
 
 
 def inherit_defaults(fact: Fact, now: datetime, defaults: LineDefaults) -> LineDefaults:
     """Return the defaults for a line that continues this fact's line."""
-    return LineDefaults(
-        project=fact.project, type=defaults.type, actor=fact.actor, age=format_age(fact.valid_from, now)
-    )
+    return LineDefaults(project=fact.project, type=defaults.type, actor=fact.actor, age=format_age(fact.stated_at, now))
 
 
 def _find_commonest(values: list[str], count_min: int) -> str | None:
@@ -101,7 +99,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
         parts.append(f"by {format_label(fact.actor, chars)}")
     if fact.revision > 1:
         parts.append(f"r{fact.revision}")
-    if (old := format_age(fact.valid_from, now)) != defaults.age:
+    if (old := format_age(fact.stated_at, now)) != defaults.age:
         parts.append(old)
     parts += ["pinned" * fact.pinned, "unconfirmed" * ranks.is_unconfirmed(fact)]
     parts.append("learned" * ranks.is_unaccepted(fact))

@@ -34,10 +34,10 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
         if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
             continue
         trait = traits.get(fact.id)
-        is_old_task = fact.type == "task" and fact.valid_from <= tasks_fade and not _has_chosen_key(fact)
+        is_old_task = fact.type == "task" and fact.stated_at <= tasks_fade and not _has_chosen_key(fact)
         if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (trait or is_old_task):
             lasting.append(fact)
-        elif not is_old_task and (trait != reading.STATUS or fact.valid_from > status_fades):
+        elif not is_old_task and (trait != reading.STATUS or fact.stated_at > status_fades):
             passing.append(fact)
     return lasting, passing
 

@@ -28,7 +28,7 @@ def read_waiting(reader: RowReader) -> list[FactRow]:
 
 def find_cases(reader: RowReader, rows: Iterable[FactRow]) -> Iterator[ReviewCase]:
     for row in dict.fromkeys(rows):
-        if row.is_proposal and (row.holds or row.valid_from > reader.now):
+        if row.is_proposal and (row.holds or row.stated_at > reader.now):
             yield _make_case(reader, row)
 
 
@@ -64,8 +64,8 @@ def _make_case(reader: RowReader, row: FactRow) -> ReviewCase:
         sentences.append(f"Its type is {fact.type!r}.")
     if anchors := read_records(fact.meta):
         sentences.append(f"It cites {', '.join(repr(anchor.address) for anchor in anchors)}.")
-    if row.valid_from > reader.now:
-        sentences.append(f"It is valid from {row.valid_from[:10]}.")
+    if row.stated_at > reader.now:
+        sentences.append(f"It is valid from {row.stated_at[:10]}.")
     if row.valid_until is not None:
         sentences.append(f"It is valid until {row.valid_until[:10]}.")
     case = make_case("unconfirmed", row, " ".join(sentences))

@@ -10,7 +10,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory.anchors.stored import META_KEY
-from cortex.memory.facts import file_parts, pins
+from cortex.memory.facts import file_parts, pins, repeats
 from cortex.memory.facts.application_data import IS_APPLICATION_DATA
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import IS_PROPOSAL
@@ -39,7 +39,7 @@ _OBJECTED = (
 )
 _COLUMNS = (
     f"r.fact_id, r.id, r.number, r.fingerprint, r.salt, p.name, substr(r.content, 1, {_TEXT_CHARS}), r.type, r.key,"
-    f" r.tags, r.recorded_at, r.valid_from, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
+    f" r.tags, r.recorded_at, {repeats.STATED_AT}, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
     f" {captured.IS_CANDIDATE},"
     f" r.thread IS NOT NULL OR {kept_sessions.IS_SAVED_SESSION} OR r.type = 'pattern',"
     f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""
@@ -83,7 +83,7 @@ class FactRow(NamedTuple):
     key: str | None
     tags: str
     recorded_at: str
-    valid_from: str
+    stated_at: str
     valid_until: str | None
     log: int
     idx: int
@@ -101,7 +101,7 @@ class FactRow(NamedTuple):
 
     @property
     def order(self) -> tuple[str, int]:
-        return self.valid_from, self.row_id
+        return self.stated_at, self.row_id
 
     @property
     def is_on_server(self) -> bool:

@@ -51,8 +51,11 @@ def find_updates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[ReviewC
         newer = _find_current(reader, later)
         if newer is None or newer.trait == STATUS or newer.type == "episode":
             continue
-        older = [row for row in list_wordings(reader, earlier) if _can_replace(newer, row)][:CASE_FACTS_MAX]
+        older = list_wordings(reader, earlier)
         first = reader.get(earlier)
+        if score < REPLACED_SCORE and first and first.holds and first.stated_at > newer.stated_at:
+            older, newer = [newer], first  # the earlier fact has been repeated since
+        older = [row for row in older if _can_replace(newer, row)][:CASE_FACTS_MAX]
         if not older and first is not None and first.successor is not None and first.id != newer.id and not first.holds:
             older = [first]  # another item has already replaced it; see `is_settled`
         dismissed = {*reader.read_decided_topics(file, later), *reader.read_decided_topics(file, newer.id)}
@@ -112,7 +115,7 @@ def _can_replace(newer: FactRow, older: FactRow) -> bool:
     """Check whether one fact may replace another. An episode is history and is never replaced."""
     is_same = older.id == newer.id or (older.group is not None and older.group == newer.group)
     shares_project = older.project == newer.project or USER in (older.project, newer.project)
-    return not is_same and shares_project and older.type != "episode" and older.valid_from <= newer.valid_from
+    return not is_same and shares_project and older.type != "episode" and older.stated_at <= newer.stated_at
 
 
 def list_wordings(reader: RowReader, fact_id: str) -> list[FactRow]:

@@ -21,6 +21,7 @@ from cortex.memory.facts import change_versions
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
+from cortex.memory.recall.ranks import IS_SECTION
 from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.retrieval.index.full_text import STOP_WORDS, build_unspaced_grams
 
@@ -196,6 +197,20 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
         _rank_similar(tx, fact, extract_words(fact.content), buckets[fact.id], view) if fact.id in buckets else []
         for fact in facts
     ]
+
+
+def find_same_text(tx: Tx, project: str, content: str, *, has_key: bool) -> list[int]:
+    """Return the rows of the revisions with exactly this text. Sections are left out, since their key is a place."""
+    project_id = projects.find_number(tx, project)
+    minhashes = compute_text_minhashes(content)
+    if project_id is None or not minhashes:
+        return []
+    rows: Any = tx.execute(
+        f"SELECT r.id FROM ({_LATEST}) CROSS JOIN revision AS r ON r.id = revision_id"
+        f" WHERE r.content = ? AND (r.key IS NOT NULL) = ? AND NOT {IS_SECTION}",
+        (_add_project_bits(project_id, minhashes[-1]), content, has_key),
+    )
+    return [row_id for (row_id,) in rows]
 
 
 def find_similar_to_stored(

@@ -24,7 +24,7 @@ FOLLOWED_CLIENTS = ("claude-code", "codex")
 ORIGIN_KEY = "memory_note"
 # For a lesson, this `meta` key holds the fact key of its session's episode.
 SESSION_KEY = "lesson_of"
-# For a rule or a candidate, this one holds that of the session that stated it at its `valid_from`.
+# For a rule or a candidate, this one holds that of the session that stated it last.
 STATED_IN_KEY = "stated_in"
 
 # An SQL condition on revision `r`. Requiring one second of validity excludes facts that a user tagged "candidate".

@@ -10,10 +10,12 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
+from cortex.memory.facts.repeats import MARKS_OF_FACT
 from cortex.memory.gate import scopes, unvouched
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.gated import read_visible
 from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
@@ -105,16 +107,20 @@ def add_placeholder_tables(tx: Tx) -> None:
 
 
 def build_latest_wording_sql(filters: Filters, view: TimeView) -> tuple[str, dict[str, Any]]:
-    """Return SQL on `r` and its bindings. It excludes facts with a later visible wording in the same database."""
+    """Return SQL on `r` and its bindings. It excludes facts with a later visible wording in the same database.
+
+    A fact with an objection stays, so that no copy can hide it.
+    """
     visible, bindings = filters.to_visible_sql(view)
     return (
-        "NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
+        "(NOT EXISTS (SELECT 1 FROM fact_repeat AS own CROSS JOIN fact_repeat AS other"
         " ON other.group_id = own.group_id AND (other.since, other.fact_id) > (own.since, own.fact_id)"
         f" AND {HAS_CURRENT_RULES}"
         # Without INDEXED BY, SQLite would scan all facts of the project for the other wording.
         " WHERE own.fact_id = r.fact_id AND EXISTS (SELECT 1 FROM revision AS r INDEXED BY sqlite_autoindex_revision_2"
         " CROSS JOIN project AS p ON p.id = r.project_id"
         f" WHERE r.fact_id = other.fact_id AND {visible}))"
+        f" OR {select_tally('v.counted_con', 'v.objection IS NOT NULL')} > 0)"
     ), bindings
 
 
@@ -164,7 +170,7 @@ def find_overruled(sources: Sequence[Source], links: Collection[tuple[str, str]]
 
 
 def get_date_key(fact: Fact) -> tuple[str, str]:
-    return fact.valid_from, fact.recorded_at
+    return fact.stated_at, fact.recorded_at
 
 
 def _find_repeated(sources: Sequence[Source], fact_ids: Iterable[str]) -> set[str]:
@@ -205,6 +211,7 @@ _REPEATED = (
     "SELECT j.value FROM json_each(?) AS j WHERE EXISTS (SELECT 1 FROM fact_repeat WHERE fact_id = j.value)"
     " OR EXISTS (SELECT 1 FROM fact_link WHERE earlier = j.value AND repeats)"
     " OR EXISTS (SELECT 1 FROM fact_link WHERE later = j.value AND repeats)"
+    f" OR EXISTS (SELECT 1 {MARKS_OF_FACT.format('j.value')})"
 )
 _FIRST_REV_OF = "SELECT ifnull(min(rev), '') FROM revision WHERE fact_id = ?"
 _FIRST_REVS = (
@@ -287,7 +294,8 @@ class _Graph:
         """Return a date sort key without ties. Facts of one batch have equal times, so their first `rev` decides."""
         if fact.id not in self._first_revs:
             self._first_revs[fact.id] = max(rev for (rev,) in self._query(_FIRST_REV_OF, fact.id))
-        return fact.valid_from, self._first_revs[fact.id]
+        is_after_view = fact.stated_at > (self._view.as_of or "~")
+        return fact.valid_from if is_after_view else fact.stated_at, self._first_revs[fact.id]
 
     def follow(self, fact_id: str) -> Fact | None:
         """Return a fact's most likely successor, or the end of the chain of strong links that starts there."""
@@ -297,7 +305,7 @@ class _Graph:
             return None
         for _ in range(CHAIN_STEPS_MAX):
             following = self._find_successor(successor.id, seen, CHAIN_SCORE_MIN)
-            if following is None:
+            if following is None or self.get_sort_key(following) < self.get_sort_key(successor):
                 break
             successor = following
         return successor
@@ -329,8 +337,6 @@ class _Graph:
         return None
 
     def _was_restated(self, fact_id: str, *, after: str) -> bool:
-        if len(self._read_statement(fact_id).members) == 1:
-            return False
         theirs = self.list_wordings(fact_id)
         ours = self.list_wordings(after)
         return bool(theirs and ours) and self.get_sort_key(theirs[0]) > self.get_sort_key(ours[0])

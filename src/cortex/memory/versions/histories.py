@@ -7,6 +7,7 @@ A link is a pair of marks (`marks.py`), one under each fact, so the index on sub
 digest holds the marked fact's id and then the other id. Links contain no text, and outlive the erasure of their facts.
 """
 
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from graphlib import CycleError, TopologicalSorter
@@ -21,6 +22,7 @@ from cortex.ledger.mark_entries import (
     ENTRY_KIND,
     MOVED,
     SHARE_FORGOTTEN,
+    SHARED_AGAIN,
     SHARED_AS,
     SHARED_FROM,
     is_of_kind_sql,
@@ -142,6 +144,16 @@ def find_shared_id(tx: Tx, private_id: str) -> str | None:
 def list_private_ids(tx: Tx, shared_id: str) -> list[str]:
     """Return the private facts that a shared fact continues."""
     return _read_links(tx, SHARED_FROM, shared_id)
+
+
+def record_lost_id(log: LogAppender, fact_id: str, lost_id: object, project: str) -> None:
+    """Record that a fact was shared again after a restore had lost it. Only a later restore reads this link."""
+    if re.fullmatch("[0-9a-f]{32}", to_hex(str(lost_id))):
+        _write_link(log, SHARED_AGAIN, fact_id, str(lost_id), project)
+
+
+def list_lost_ids(tx: Tx, fact_id: str) -> list[str]:
+    return _read_links(tx, SHARED_AGAIN, fact_id)
 
 
 def _write_link(log: LogAppender, mark: str, fact_id: str, other_id: str, project: str) -> None:

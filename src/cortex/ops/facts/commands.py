@@ -4,13 +4,14 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import ClassVar
 
-from msgspec import Struct, structs
+from msgspec import Struct, json, structs
 
 from cortex.base import limits
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import LOST_ID_KEY
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.facts import entry_marks, lookup, pins, team
@@ -37,8 +38,9 @@ from cortex.memory.model import (
 )
 from cortex.memory.projects import projects
 from cortex.memory.search import dialogue_windows, near_duplicates
+from cortex.memory.search.near_duplicates import TextFingerprint
 from cortex.memory.versions import slots
-from cortex.ops.facts import replacing
+from cortex.ops.facts import repeats, replacing
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 
@@ -66,7 +68,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     `audience` goes into the response, and so do `compared_by` and `notes` when a single fact is stored. They are here
     because an idempotent request saves its response in the same transaction. `reach` holds the caller's project
     patterns. An error names other facts only if they are in those projects, and not in a `hidden` one.
-    With a `proposer`, the facts of reviewed projects become that person's proposals.
+    With a `proposer`, the facts of reviewed projects become that person's proposals. With `is_stated`, a duplicate is
+    a new statement of its fact, which it is not in an import or a bulk load.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -78,13 +81,20 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     hidden: tuple[str, ...] = ()
     audience: Audience | None = None
     proposer: str | None = None
+    is_stated: bool = False
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
+        for new in self.facts:
+            if new.meta and LOST_ID_KEY in new.meta:
+                from cortex.memory.versions.histories import record_lost_id  # few facts follow a restore
+
+                record_lost_id(log, new.id, json.decode(new.meta).get(LOST_ID_KEY), new.project)
         if self.proposer is None:
             return self._store(tx, log)
         from cortex.ops.facts import proposing  # most databases have only open projects
 
-        proposed = proposing.propose_facts(tx, self.facts, self.proposer, actor=log.actor, now=log.ts)
+        matched = [new if self._may_change(tx, new) else self._match_key(tx, log, new) for new in self.facts]
+        proposed = proposing.propose_facts(tx, matched, self.proposer, actor=log.actor, now=log.ts)
         stored = structs.replace(self, facts=proposed)._store(tx, log)  # noqa: SLF001 - a copy of this command
         return [
             structs.replace(one, notes=[*proposing.describe_waiting(tx, one, log.ts), *one.notes]) for one in stored
@@ -97,6 +107,24 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         # Bulk loads skip comparison and fingerprinting, for speed.
         store = self._store_bulk if len(self.facts) > STORED_COMPARED_MAX else self._store_compared
         return list(map(self._add_audience, self.facts, store(tx, log), strict=False))
+
+    def _may_change(self, tx: Tx, new: RevisionContent) -> bool:
+        """Check whether a duplicate may affect its fact. In a reviewed project, that needs a maintainer."""
+        return self.proposer is None or not policy.is_reviewed(tx, new.project)
+
+    def _match_key(self, tx: Tx, log: LogAppender, new: RevisionContent) -> RevisionContent:
+        if not self.is_stated or new.thread is not None:
+            return new
+        return repeats.match_key(tx, log, new, may_revise=self._may_change(tx, new))
+
+    def _insert(
+        self, tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: TextFingerprint, *, adds_window: bool
+    ) -> facts.Inserted:
+        result = facts.insert(tx, log, self._match_key(tx, log, new), fingerprint, adds_window=adds_window)
+        # A text with the same date, or at the same place in a thread, is the same statement.
+        if result.duplicate and self.is_stated and not (new.dated or new.thread) and self._may_change(tx, new):
+            return result._replace(fact=repeats.record_repeat(tx, log, result.fact))
+        return result
 
     def _add_audience(self, new: RevisionContent, fact: StoredFact) -> StoredFact:
         is_for_author = self.audience == "shared" and new.person is not None and is_personal(fact)
@@ -111,7 +139,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         ended = []
         for number, (new, fingerprint) in enumerate(zip(self.facts, fingerprints, strict=True)):
             with name_position(number, is_batch=len(self.facts) > 1):
-                inserted.append(facts.insert(tx, log, new, fingerprint, adds_window=adds_windows))
+                inserted.append(self._insert(tx, log, new, fingerprint, adds_window=adds_windows))
                 ended.append(
                     self._replace_predecessors(tx, log, new, inserted[-1].fact.id, duplicate=inserted[-1].duplicate)
                 )
@@ -163,8 +191,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         self, tx: Tx, log: LogAppender, new: RevisionContent, fact_id: str, *, duplicate: bool
     ) -> list[ChainFact]:
         """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
-        # The mark lets a fact outlive its file, which needs a maintainer in a reviewed project.
-        if duplicate and not (self.proposer is not None and policy.is_reviewed(tx, new.project)):
+        if duplicate and self._may_change(tx, new):
             entry_marks.note_restated(tx, log, lookup.get_current(tx, fact_id))
         if not duplicate and new.key is not None and new.inherits_pin:
             pins.pass_pin_by_key(tx, log, fact_id, new.project)
@@ -193,7 +220,7 @@ def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResul
     new = result.written
     if result.duplicate_of is None:
         shown = lookup.decode_row(
-            (new.id, new.project, *get_fact_fields(new), log.ts, None, 1, log.actor, False, None, None)
+            (new.id, new.project, *get_fact_fields(new), log.ts, None, 1, log.actor, False, None, None, None)
         )
     else:
         shown = structs.asdict(lookup.get_revision(tx, result.duplicate_of))

@@ -74,6 +74,6 @@ def _describe_forgotten(new: RevisionContent, fact_id: str, log: LogAppender) ->
     """Build a response without any of the message's texts, because a server may save it for an Idempotency-Key."""
     blank = structs.replace(new, content="", tags="[]", key=None, source=None, meta=None, thread=None)
     shown = lookup.decode_row(
-        (fact_id, new.project, *get_fact_fields(blank), log.ts, log.ts, 1, log.actor, False, None, None)
+        (fact_id, new.project, *get_fact_fields(blank), log.ts, log.ts, 1, log.actor, False, None, None, None)
     )
     return StoredFact(**shown, duplicate=True, caveats=[labels.describe("forgotten")])

@@ -11,7 +11,6 @@ from cortex.base import limits
 from cortex.base.anchors import AnchorRecord
 from cortex.base.ids import shorten_id
 from cortex.base.result import Result
-from cortex.base.sensitive.match import redact
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Forbidden, Invalid, RevisionConflict, TooLarge, Unavailable
@@ -297,15 +296,20 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
 
 
 def _mask_secrets(ctx: Context, request: StoreFacts) -> StoreFacts:
+    from cortex.importers.transcripts.secret_text import SessionSecrets  # imported late for fast start-up
     from cortex.memory.facts import fact_secrets  # imported late for fast start-up
 
-    masked = []
+    secrets = SessionSecrets()
+    screened = []
     for fact in request.facts:
         project = fields.project_name(ctx, fact.project)
         in_application = fact_secrets.is_application_data(project, fact.type or "knowledge", fact.thread)
-        secrets = fact_secrets.find_secrets("content", fact.content, in_application=in_application)
-        masked.append(structs.replace(fact, content=redact(fact.content, secrets)))
-        if secrets:
+        find = partial(fact_secrets.find_secrets, "content", in_application=in_application)
+        screened.append((fact, secrets.collect(fact.content, find), find))
+    masked = []
+    for fact, content, find in screened:  # an earlier message may have a secret that only a later one labels
+        masked.append(structs.replace(fact, content=secrets.remove_from(content, find)))
+        if masked[-1].content != fact.content:
             fields.check_content(masked[-1].content)  # a placeholder can be longer than its secret
     return structs.replace(request, facts=masked)
 
@@ -490,16 +494,16 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
 async def _plan_correction(ctx: Context, before: Fact, after: RevisionContent) -> Hiding:
     if before.thread is not None or after.content == before.content:
         return Hiding()
-    return await _plan_hiding(ctx, before.id)
+    return await _plan_hiding(ctx, before.id, after.content)
 
 
-async def _plan_hiding(ctx: Context, fact_id: str) -> Hiding:
+async def _plan_hiding(ctx: Context, fact_id: str, kept_text: str = "") -> Hiding:
     project = await ctx.database.read(lambda tx: query_value(tx, lookup.PROJECT_OF_FACT, (fact_id,)))
     if not is_user_project(str(project)):
         return Hiding()
     from cortex.ops.facts.hiding import plan_for_statement  # imported late for fast start-up
 
-    return await plan_for_statement(ctx, fact_id)
+    return await plan_for_statement(ctx, fact_id, kept_text)
 
 
 class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
@@ -597,7 +601,9 @@ async def _add_anchors(
 async def _choose_audience(ctx: Context, command: FactsStored, requested: Sequence[NewFact]) -> FactsStored:
     """Add the audience, and the inherited labels on which it depends."""
     audience = await write_guard.find_audience(ctx)
-    command = structs.replace(command, audience=audience, proposer=await write_guard.find_proposer(ctx))
+    proposer = await write_guard.find_proposer(ctx)
+    is_stated = len(requested) <= STORED_COMPARED_MAX
+    command = structs.replace(command, audience=audience, proposer=proposer, is_stated=is_stated)
     # This comes first, because an update that only inherits the type is meant for the same readers.
     command = await preferences.guard_others_facts(ctx, command)
     return preferences.name_authors(ctx, await _inherit_labels(ctx, command, requested))
@@ -686,10 +692,11 @@ def _check_interval(valid_from: str, valid_until: str | None) -> None:
 
 async def refuse_user_facts(ctx: Context, facts: Iterable[RevisionContent]) -> None:
     """Reject `user` facts from an API key if that project is private. They belong in neither database."""
-    if ctx.caller.grant.key is None or not ctx.private.exists() or all(fact.project != USER for fact in facts):
+    if ctx.caller.grant.key is None or all(fact.project != USER for fact in facts):
         return
     if await ctx.private.keeps_user():
         raise Forbidden(
             "an API key cannot store a personal fact here: the project `user` is private on this server",
-            "store it with Cortex on your own machine, or name a shared project",
+            "store it with Cortex on your own machine, or name a shared project;"
+            " if the server has only your own machines, run `cortex private enable --share-user` there",
         )

@@ -2,19 +2,22 @@
 
 from collections.abc import Sequence
 from functools import partial
+from typing import Any
 
 from msgspec import structs
 
+from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.memory.model import Fact, StoredFact
+from cortex.ledger.mark_entries import REPEATED
+from cortex.memory.facts import marks
+from cortex.memory.model import Fact, StoredFact, WrittenFact
 from cortex.memory.sessions import captured
 from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactRevised, FactsStored
 from cortex.ops.facts.replacing import read_salt
 from cortex.ops.facts.write import NewFact, ReviseFact, decide, decide_revision
-from cortex.ops.operation import Instant
 
 
 class FactCaptured(FactsStored, frozen=True, kw_only=True, tag="fact_captured"):
@@ -41,12 +44,25 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact, *, continues: st
     return True
 
 
-async def redate_rule(ctx: Context, rule: Fact, statement: Fact | NewFact) -> None:
-    """Date a rule from another statement of it. Reusing the salt keeps its author and the decisions of the review."""
-    meta = {**(rule.meta or {}), captured.STATED_IN_KEY: (statement.meta or {}).get(captured.STATED_IN_KEY)}
-    new = decide_revision(ctx, ReviseFact(id=rule.id, valid_from=Instant(statement.valid_from), meta=meta), rule)
+class RuleRepeated(FactRevised, frozen=True, kw_only=True, tag="rule_repeated"):
+    """The command that records a rule's last statement. The revision names its session, which may be rewound."""
+
+    stated_at: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> WrittenFact:
+        fact = FactRevised.apply(self, tx, log)
+        marks.write_mark(tx, log, REPEATED, fact.id, fact.project, times.to_micros(self.stated_at))
+        return fact
+
+
+async def repeat_rule(ctx: Context, rule: Fact, stated_at: str, origin: dict[str, Any] | None) -> None:
+    """Set a rule's last statement. Reusing the salt keeps its author and the decisions of the review."""
+    meta = {**(rule.meta or {}), captured.STATED_IN_KEY: (origin or {}).get(captured.STATED_IN_KEY)}
+    new = decide_revision(ctx, ReviseFact(id=rule.id, meta=meta), rule)
     new = structs.replace(new, salt=await ctx.database.read(partial(read_salt, fact=rule)))
-    await ctx.journal.commit(FactRevised(actor=ctx.caller.actor, at=ctx.now(), new=new, if_revision=rule.revision))
+    await ctx.journal.commit(
+        RuleRepeated(actor=ctx.caller.actor, at=ctx.now(), new=new, if_revision=rule.revision, stated_at=stated_at)
+    )
 
 
 async def store_lessons(ctx: Context, lessons: Sequence[NewFact], limit: int) -> int:

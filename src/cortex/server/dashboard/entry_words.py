@@ -26,6 +26,7 @@ _MARKS = {
     mark_entries.ADMITTED: ("admitted", "withdrew the admission of"),
     mark_entries.POLICY_SET: ("required review of new facts", "stopped requiring review"),
     mark_entries.FOLLOWED: ("began to follow a file", "stopped following a file"),
+    mark_entries.REPEATED: ("repeated", "repeated"),
     mark_entries.MOVED: ("moved", "undid the move of"),
     mark_entries.USER_ERASED: ("erased a user", "erased a user"),
 }
