@@ -120,6 +120,7 @@ def sharing_everything(mate: Teammate) -> Iterator[None]:
             privacy, "_mark_tracked", lambda found, _: [structs.replace(one, is_private=False) for one in found]
         )
         patch.setattr(sharing, "can_be_pushed", lambda _: False)
+        patch.setattr(privacy, "find_ignored", lambda *_: [])
         discover(mate)
         yield
         if (mate.home / ".cortex/cortex.db.hub").exists():
@@ -215,14 +216,44 @@ def test_personal_file_stays_private_on_another_branch(ana: Teammate) -> None:
     assert not is_shared(ana, "Wipe")
 
 
-def test_ignored_file_is_shared_only_by_name(ana: Teammate) -> None:
-    ana.git("config", "core.excludesFile", str(write(ana.home / "excludes", "diary.md\n")))
-    write(ana.clone / "docs/diary.md", "Dear diary.")
-    write(ana.clone / "docs/guide.md", "Use tabs.")
-    assert privacy.IGNORED_WARNING not in ana.run("import", "docs")
-    assert not is_shared(ana, "diary")
-    assert privacy.IGNORED_WARNING in ana.run("import", "docs/diary.md")
-    assert is_shared(ana, "diary")
+@on_both
+@pytest.mark.parametrize("options", [(), ("--follow",)])
+def test_ignored_file_is_private(ana: Teammate, node: Node, role: str, options: tuple[str, ...], word: str) -> None:
+    connect(ana, node, role)
+    ana.git("config", "core.excludesFile", str(write(ana.home / "excludes", "diary.md\nscratch/\n")))
+    write(ana.clone / "docs/diary.md", f"Dear {word} diary.")
+    write(ana.clone / "scratch/plan.md", f"The {word} plan.")
+    write(ana.clone / "docs/guide.md", f"Use {word} tabs.")
+    ana.git("add", "docs/guide.md")
+    publish(ana)
+    ana.run("import", "docs", "docs/diary.md", "scratch", *options)
+    sync(ana)
+    assert has_text(node.db, f"{word} tabs")
+    assert not has_text(node.db, f"{word} diary")
+    assert not has_text(node.db, f"{word} plan")
+    assert len(ana.list_texts()) == 3
+
+
+@on_both
+@pytest.mark.parametrize("path", ["sessions", "sessions/one.jsonl", "sessions.zip"])
+def test_imported_session_is_private(ana: Teammate, node: Node, role: str, path: str, word: str) -> None:
+    connect(ana, node, role)
+    message = {"role": "user", "content": f"Between us, I am interviewing at {word}"}
+    line = {"type": "user", "message": message, "sessionId": word, "timestamp": times.now()}
+    write(ana.home / "sessions/one.jsonl", json.dumps(line) + "\n")
+    shutil.make_archive(str(ana.home / "sessions"), "zip", ana.home / "sessions")
+    assert privacy.TRANSCRIPT_NOTICE in ana.run("import", str(ana.home / path))
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert "interviewing" in ana.run("search", word)
+
+
+def test_server_refuses_an_uploaded_session(node: Node, word: str) -> None:
+    line = {"type": "user", "message": {"role": "user", "content": word}, "sessionId": word, "timestamp": times.now()}
+    headers = {"Authorization": f"Bearer {node.key}"}
+    response = httpx2.post(f"{node.url}/v1/import", files={"paths": ("one.jsonl", json.dumps(line))}, headers=headers)
+    assert "on your own machine" in response.text
+    assert not has_text(node.db, word)
 
 
 @on_both
@@ -278,6 +309,8 @@ def test_upgraded_client_revives_nothing_from_an_edited_file(ana: Teammate, node
     connect(ana, node, "client")
     if name != LOCAL:
         ana.variables["CORTEX_PROJECT"] = "user"
+        ana.run("private", "enable", "--share-user")
+        ana.run("private", "enable", "--share-user", "--db", str(node.db))
     rules = "# A\n\nUse tabs.\n\n# B\n\nOpen at 8.\n\n# C\n\nOrlo is ill.\n\n# D\n\nNever rebase.\n"
     path = write(ana.clone / name.format(word), rules)
     with sharing_everything(ana), pytest.MonkeyPatch.context() as patch:

@@ -184,7 +184,7 @@ async def _import_files(backend: ServerBackend, request: ImportFiles) -> ImportR
 
     settings = backend.settings if backend.client.has_own_state else None
     return await import_into_node(
-        backend.client.send_request, request, backend.caller.project, backend.progress, settings
+        backend.client.send_request, request, backend.caller.project, backend.progress, settings, backend.call
     )
 
 

@@ -1,7 +1,7 @@
 """The privacy rule for files, which applies to every way in.
 
 - A file that Cortex finds by itself is shared only if the project's repository tracks it. Any other is private.
-- A file that the user names goes where the user says, with a warning if it is shared although git ignores it.
+- A file that the user names is shared, unless git ignores it, or it has the user's conversations with an assistant.
 - In documents and plain text, the text between `<private>` and `</private>` is not imported.
 """
 
@@ -21,7 +21,8 @@ from cortex.importers.transcripts import private_text
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
 
-IGNORED_WARNING = "git ignores this file, but it is imported as shared; --private keeps a file on this machine"
+IGNORED_NOTICE = "git ignores this file, so it stays on this machine"
+TRANSCRIPT_NOTICE = "conversations stay on this machine"
 MARKED_NOTICE = "text marked with <private> is left out"
 GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check that `git status` works"
 

@@ -14,7 +14,7 @@ from msgspec import Struct, structs
 
 from cortex.base.system import file_lock, files
 from cortex.base.system.folder_identity import FolderIdentity, identify_folder
-from cortex.errors import Unavailable
+from cortex.errors import Forbidden, Unavailable
 from cortex.settings import project_detection
 from cortex.settings.project_detection import Checkout
 from cortex.settings.table import Settings
@@ -39,6 +39,8 @@ class KnownFolder(Struct, frozen=True):
     project: str
     former: tuple[str, ...] = ()
     connected: str | None = None
+    # The host of its remote, which the project's name leaves out.
+    host: str | None = None
 
     @property
     def path(self) -> Path:
@@ -69,12 +71,38 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
         before = known[plain]  # `git init` was run in a folder that is already recorded
     names = () if before is None else (before.project, *before.former)
     former = tuple(name for name in names if name != checkout.project)[:FORMER_NAMES_MAX]
-    entry = KnownFolder(identity, os.fsencode(checkout.root), checkout.project, former)
+    entry = KnownFolder(
+        identity, os.fsencode(checkout.root), checkout.project, former, host=project_detection.find_host(checkout)
+    )
     if before is not None:
         entry = structs.replace(entry, connected=_keep_connection(settings, before, checkout.project))
     if entry != before:
         _save(settings, entry, replaces=before or entry)
     return entry
+
+
+def require_own_name(settings: Settings, folder: Path) -> None:
+    """Raise Forbidden if a new clone takes its project's name from a repository on another host."""
+    checkout = find_checkout(folder)
+    if checkout is None or checkout.git_dir is None or "/" not in checkout.project:
+        return
+    others = [entry for entry in list_folders(settings) if entry.project.casefold() == checkout.project.casefold()]
+    if identify_folder(checkout.git_dir) in {entry.identity for entry in others}:
+        return
+    host = project_detection.find_host(checkout)
+    hosts = set(filter(None, map(_find_host, others)))
+    if host is not None and hosts and host not in hosts:
+        raise Forbidden(
+            f"the project {checkout.project!r} belongs to a repository on {min(hosts)}, but this one is on {host}",
+            "if it is the same repository, run `cortex config allow` in it;"
+            " otherwise set another `project` in .cortex.toml, or CORTEX_PROJECT",
+        )
+
+
+def _find_host(entry: KnownFolder) -> str | None:
+    if entry.host is None and (checkout := find_checkout(entry.path)):  # an earlier release recorded no host
+        return project_detection.find_host(checkout)
+    return entry.host
 
 
 def _keep_connection(settings: Settings, before: KnownFolder, project: str) -> str | None:

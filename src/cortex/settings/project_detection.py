@@ -134,6 +134,12 @@ def locate_remote(checkout: Checkout) -> str | None:
     return f"{authority.rpartition('@')[2].partition(':')[0].lower()}/{name}"
 
 
+def find_host(checkout: Checkout) -> str | None:
+    """Return the host of a repository's remote, or None if it has none or a local one."""
+    remote = locate_remote(checkout)
+    return None if remote is None or Path(remote).is_absolute() else remote.partition("/")[0]
+
+
 def list_earlier_names(cwd: Path, *, home: Path) -> list[str]:
     """Return the names that `detect` may have given a folder before its repository got its current remote.
 

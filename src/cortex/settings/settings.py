@@ -137,10 +137,15 @@ def _locate_database(resolved: ResolvedValues, *, accepts_postgres: bool) -> dic
 
 def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path] | None, *, consents: bool) -> None:
     """Check or record the consent. If a repository's file sets the project, `named_by` holds that file and root."""
+    if settings.project is None:
+        from cortex.settings import known_folders  # it imports this package
+
+        if consents:
+            known_folders.record_folder(settings, folder)
+        known_folders.require_own_name(settings, folder)
+        return
     if consents and named_by is None:
         raise Invalid(f"nothing to allow: the project is not set by a {REPOSITORY_FILE}", "see `cortex config show`")
-    if settings.project is None:
-        return
     from cortex.settings import project_consent  # too slow to import for hooks that do not need it
 
     if named_by is None:

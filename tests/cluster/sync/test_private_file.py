@@ -91,6 +91,7 @@ def test_every_operation_is_routed_or_known_to_be_shared() -> None:
 
 def test_hub_set_moves_facts_with_their_history(sites: Sites, hub: Site) -> None:
     laptop = sites("laptop")
+    laptop.call(ask.EnablePrivate(share_user=True))
     fact = laptop.store("I prefer quokka coffee", project="user", tags=["drinks"], key="drink")
     gone = laptop.store("I like quokka juice", project="user")
     laptop.call(ask.ReviseFact(id=fact.id, content=MINE))
@@ -113,6 +114,7 @@ def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
     sites: Sites, hub: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     laptop = sites("laptop")
+    laptop.call(ask.EnablePrivate(share_user=True))
     laptop.store(MINE, project="user")
     with monkeypatch.context() as patch:
         patch.setattr(moving.CopiedFactsErased, "apply", lambda *_: 1 / 0)
@@ -127,6 +129,7 @@ def test_an_interrupted_move_sets_no_hub_and_is_finished_later(
 
 
 def test_running_server_notices_hub_and_hides_others_private_facts(sites: Sites, hub: Site) -> None:
+    hub.call(ask.EnablePrivate(share_user=True))
     hub.store("I prefer green tea", project="user")
     server = sites("laptop", face="mcp")
     server.store(SHARED)
@@ -164,6 +167,7 @@ def test_an_existing_device_keeps_sharing_until_it_is_changed(sites: Sites, hub:
 
 
 def test_forget_by_tag_erases_only_own_copies_on_the_hub(sites: Sites, hub: Site) -> None:
+    hub.call(ask.EnablePrivate(share_user=True))
     hub.store("I prefer green tea", project="user", tags=["t"])
     laptop = sites("laptop")
     laptop.call(ask.SetHub(url=hub.url, key=hub.make_key(name="laptop"), share_user=True))
@@ -194,6 +198,7 @@ def test_api_keys_never_reach_the_private_file(laptop: Site, hub: Site, tmp_path
     fact = laptop.store(MINE, project="user")
     key = laptop.make_key(scopes=["admin"])
     with cortex.open(laptop.serve().url, key=key, project="work") as visitor:
+        visitor.enable_private(share_user=True)
         assert visitor.search("tea", all_projects=True) == []
         with pytest.raises(NotFound):
             visitor.show(fact.id)

@@ -146,13 +146,13 @@ class AllowedProject(Struct, frozen=True):
 @click.command(cls=CommandLine, remote=True)
 @click.pass_context
 def allow(ctx: click.Context) -> int:
-    """Allow this repository to use the project in its .cortex.toml."""
+    """Allow this repository to use a project that another repository already has."""
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
     allowed = settings.resolve(flags=options.flags, consents=True).settings
     name_targets(allowed)
-    project = allowed.project
+    project = settings.get_default_project(allowed, None)
     if options.json:
         return print_result(AllowedProject(project), as_json=True)
     terminal.say([terminal.one_line(f"This repository may now read and write the project {project!r}.")])

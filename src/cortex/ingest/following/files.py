@@ -39,7 +39,7 @@ from cortex.ingest.following.import_counts import ImportCount
 from cortex.ingest.following.source_run import RETRY_SECONDS, SourceRun, build_naming
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget, sum_reports
-from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
+from cortex.ingest.imports.memory_access import IMPORT_ADAPTER, list_ignored
 from cortex.ops import consistency
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -106,6 +106,9 @@ async def _import_path(run: SourceRun, view: DiskView, fate: moves.Fate | None) 
     shown = escape_name(source.path)
     path = view.locate(Path(source.path))
     request = msgspec.convert(source.options | {"paths": [str(path)]}, ImportFiles)
+    if source.repository and not (request.private or run.is_published):  # git may have come to ignore it
+        named = structs.replace(request, paths=[source.path])
+        request = structs.replace(request, private=bool(list_ignored(named, Path(path.anchor))))
     target = ChangedFilesTarget(run, view)
     if source.kind == "file":
         run.state.file_identity = moves.identify_file(source.path) or run.state.file_identity

@@ -18,7 +18,7 @@ from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_files import embed_imported
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.ingest.imports.import_sources import sum_reports
-from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.ingest.imports.memory_access import MemoryAccess, list_ignored
 from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.ops.consistency import suspend_following
 from cortex.settings import document_naming
@@ -47,9 +47,11 @@ async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str,
     await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]
+    ignored = list_ignored(request, naming.home)
     reports = []
     for argument, plain in zip(request.paths, described, strict=True):
-        source = structs.replace(plain, options=options)
+        is_ignored = argument in ignored  # it stays private on a branch that does not ignore it
+        source = structs.replace(plain, options=options | {"private": True} if is_ignored else options)
         if not request.dry_run:
             reports.append(await follow_source(access, source, replaces=request.replace))
         elif await sharing.is_published(access, source):

@@ -14,6 +14,7 @@ from msgspec import Struct, structs
 from cortex.base.plurals import format_count
 from cortex.base.request_base import Request
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, Invalid, describe_invalid
 from cortex.importers.sources.collect import Blame, SourceFile
@@ -74,7 +75,8 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
         await refuse_second_names(partial(_read_locally, ctx), request, naming)
     shared = await ctx.database.read(first_share.list_shared) if is_device_owner(ctx) else None
     target = _LocalTarget(ctx, project, request)
-    report = await run_import(request, target, naming, await target.name_uploads())
+    call = None if is_user_project(project) or ctx.settings.postgres_url else ctx.call
+    report = await run_import(request, target, naming, await target.name_uploads(), call)
     if request.dry_run:
         return report
     if shared is not None:

@@ -2,23 +2,27 @@
 
 import asyncio
 import tempfile
-from collections.abc import Sequence
-from contextlib import ExitStack
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from msgspec import structs
 
 from cortex.base import limits
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Invalid
 from cortex.importers import decoding, file_kinds, files
 from cortex.importers.detect import detect
 from cortex.importers.items import ReadOptions
 from cortex.importers.notes import exported, markdown
+from cortex.importers.readers import AGENT_SESSION_FORMATS
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import privacy
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, Skipped
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.ingest.imports.import_sources import ImportTarget
 
+PrivateImport = Callable[[ImportFiles], Awaitable[ImportReport]]
+
+_TRANSCRIPT_FORMATS = frozenset({*AGENT_SESSION_FORMATS, "chatgpt", "claude"})
 _UNMATCHED = Skipped(where="a <private> tag", reason="it has no matching tag, so the text on that side is left out")
 
 
@@ -31,20 +35,36 @@ def choose_format(path: Path, requested: str | None, options: ReadOptions) -> st
     return exported.FORMAT if may_be_export and exported.is_export(path) else file_format
 
 
-class ScreenedTarget:
-    """An import target that leaves out `<private>` text, and warns about the files at or below `ignored`."""
+def find_format(path: Path, requested: str | None, options: ReadOptions) -> str | None:
+    """Return the format of a file, or None if it cannot be read. The import then reports why."""
+    with suppress(CortexError, OSError):
+        return requested or file_kinds.find_document_format(path.name) or detect(path, options)
+    return None
 
-    def __init__(self, target: ImportTarget, request: ImportFiles, ignored: Sequence[Path]) -> None:
+
+class ScreenedTarget:
+    """An import target that leaves out `<private>` text, and passes transcripts to `import_privately`."""
+
+    def __init__(self, target: ImportTarget, request: ImportFiles, import_privately: PrivateImport | None) -> None:
         self._target = target
         self._request = request
-        self._ignored = set(ignored)
+        self._import_privately = import_privately
         self._with_unmatched_tag: set[str] = set()
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        options = self._request.read_options()
+        forms = await asyncio.to_thread(
+            lambda: {one: find_format(Path(one.path), one.format, options) for one in sources}
+        )
+        reports = {}
+        for source, form in forms.items():
+            if self._import_privately is not None and (source.is_private or form in _TRANSCRIPT_FORMATS):
+                reports[source] = await self._import_transcript(self._import_privately, source, form)
+        others = [source for source in sources if source not in reports]
         with ExitStack() as stack:
-            copies = await asyncio.to_thread(lambda: [self._screen(source, stack) for source in sources])
-            reports = await self._target.import_files(copies)
-        return [self._add_remarks(*each) for each in zip(reports, sources, copies, strict=True)]
+            copies = await asyncio.to_thread(lambda: [self._screen(source, forms[source], stack) for source in others])
+            imported = iter(zip(await self._target.import_files(copies), others, copies, strict=True))
+        return [reports.get(source) or self._add_remarks(*next(imported)) for source in sources]
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
         return await self._target.find_names(names)
@@ -55,13 +75,22 @@ class ScreenedTarget:
     async def end_document(self, name: str) -> int:
         return await self._target.end_document(name)
 
-    def _screen(self, source: SourceFile, stack: ExitStack) -> SourceFile:
+    async def _import_transcript(
+        self, import_privately: PrivateImport, source: SourceFile, form: str | None
+    ) -> FileImported:
+        request = structs.replace(self._request, paths=[source.path], name=source.name, format=form)
+        try:
+            (report,) = (await import_privately(request)).files
+        except Invalid as error:  # an API key has no private database
+            return report_unread(source.path, form or "", error=str(error))
+        return structs.replace(report, notices=[*report.notices, privacy.TRANSCRIPT_NOTICE])
+
+    def _screen(self, source: SourceFile, form: str | None, stack: ExitStack) -> SourceFile:
         """Return the file itself, or a temporary copy without its private parts."""
+        if form not in {*markdown.FORMATS, "text"}:
+            return source
         path = Path(source.path)
         try:
-            form = source.format or file_kinds.find_document_format(path.name)
-            if (form or detect(path, self._request.read_options())) not in {*markdown.FORMATS, "text"}:
-                return source
             codec = decoding.find_encoding(path, self._request.encoding).codec
             text = files.read_text(path, limits.IMPORT_FILE_BYTES_MAX, codec)
         except CortexError, OSError:
@@ -79,9 +108,6 @@ class ScreenedTarget:
         return structs.replace(source, path=str(copy))
 
     def _add_remarks(self, report: FileImported, source: SourceFile, copy: SourceFile) -> FileImported:
-        shown = Path(source.shown)
-        if self._ignored and not self._ignored.isdisjoint((shown, *shown.parents)):
-            report = structs.replace(report, notices=[*report.notices, privacy.IGNORED_WARNING])
         if copy is source:
             return report
         error = report.error and report.error.replace(copy.path, source.path)

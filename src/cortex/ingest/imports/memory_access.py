@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -12,12 +13,14 @@ from cortex.base.request_base import Run
 from cortex.ingest import privacy
 from cortex.ingest.imports.blaming import BlamingTarget
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
-from cortex.ingest.imports.import_screening import ScreenedTarget
-from cortex.ingest.imports.import_sources import ImportTarget, import_sources
+from cortex.ingest.imports.import_screening import PrivateImport, ScreenedTarget, find_format
+from cortex.ingest.imports.import_sources import ImportTarget, import_sources, sum_reports
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext
 
+# An application's data and a database are usually ignored, but are not personal.
+_DATA_FORMATS = frozenset({"mem0", "openmemory", "cortex", "cortex4"})
 _EMPTY_EXPORT = "no user has any memories; `top_k` may exceed the limit of mem0's vector store, so try a smaller one"
 
 
@@ -38,13 +41,56 @@ IMPORT_ADAPTER: ContextVar[ImportAdapter | None] = ContextVar("import_adapter", 
 
 
 async def run_import(
-    request: ImportFiles, target: ImportTarget, naming: NamingContext, names: Mapping[str, str]
+    request: ImportFiles, target: ImportTarget, naming: NamingContext, names: Mapping[str, str], call: Run | None = None
 ) -> ImportReport:
-    # Uploaded files have `names`. Their client has checked them where they are.
-    named = [Path(path) for path in request.paths if not request.private and path not in names]
+    """Import the request's files. Personal ones go through `call`, which is None for an application's user."""
+    if call is None or request.private or request.user_prefix is not None:
+        return await _import_screened(request, target, naming, names, None)
+    import_privately = partial(_import_privately, call)
+    # Uploaded files have `names`, and followed ones an adapter. Git was asked about those before.
+    is_checked = bool(names) or IMPORT_ADAPTER.get() is not None
+    ignored = [] if is_checked else await asyncio.to_thread(list_ignored, request, naming.home)
+    if not ignored:
+        return await _import_screened(request, target, naming, names, import_privately)
+    private = await import_privately(structs.replace(request, paths=ignored))
+    files = [structs.replace(file, notices=[*file.notices, privacy.IGNORED_NOTICE]) for file in private.files]
+    others = structs.replace(request, paths=[path for path in request.paths if path not in ignored])
+    if not others.paths:
+        return structs.replace(private, files=files)
+    shared = await _import_screened(others, target, naming, names, import_privately)
+    passed_over = [*shared.passed_over, *private.passed_over]
+    return sum_reports(naming.project, [*shared.files, *files], passed_over, dry_run=request.dry_run)
+
+
+def list_ignored(request: ImportFiles, home: Path) -> list[str]:
+    """List the paths of a request that are private because git ignores them."""
+    if request.all_projects:  # such an export says itself which facts are private
+        return []
+    ignored = privacy.find_ignored([Path(path) for path in request.paths], home)
+    personal = {
+        path for path in ignored if find_format(path, request.format, request.read_options()) not in _DATA_FORMATS
+    }
+    return [path for path in request.paths if Path(path) in personal]
+
+
+async def _import_privately(call: Run, request: ImportFiles) -> ImportReport:
+    token = IMPORT_ADAPTER.set(None)  # the outer import's adapter has already chosen these files
+    try:
+        return await call(structs.replace(request, private=True, published=None))
+    finally:
+        IMPORT_ADAPTER.reset(token)
+
+
+async def _import_screened(
+    request: ImportFiles,
+    target: ImportTarget,
+    naming: NamingContext,
+    names: Mapping[str, str],
+    import_privately: PrivateImport | None,
+) -> ImportReport:
     if not (names or request.dry_run):
         target = BlamingTarget(target, naming.home)
-    target = ScreenedTarget(target, request, await asyncio.to_thread(privacy.find_ignored, named, naming.home))
+    target = ScreenedTarget(target, request, import_privately)
     if (adapt := IMPORT_ADAPTER.get()) is not None:
         target, naming = adapt(target, naming)
     report = await import_sources(request, target, naming, names)

@@ -10,6 +10,7 @@ from cortex import settings
 from cortex.base import ids, times
 from cortex.base.quoting import quote
 from cortex.base.system.invocation import ENVIRON
+from cortex.base.user_projects import is_user_project
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.importers.transcripts import rules
 from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
@@ -112,9 +113,13 @@ def _may_store(config: Settings, rule: str, prompt: str, private: PrivateWords) 
 
 
 def _classify(config: Settings, text: str, project: str) -> tuple[str, str]:
-    from cortex.memory.facts.personal_preferences import is_about_person  # few prompts state a rule
+    from cortex.memory.facts.personal_preferences import (
+        is_about_person,
+        is_for_all_projects,
+    )  # few prompts state a rule
 
-    if config.project is None and is_about_person(rules.strip_opener(text)):
+    is_personal = config.project is None and is_about_person(rules.strip_opener(text))
+    if is_personal or (is_for_all_projects(text) and not is_user_project(project)):
         return "preference", USER
     return "preference" if rules.is_instruction(text) else "knowledge", project
 
@@ -175,6 +180,8 @@ def _enqueue(config: Settings, event: Event, flags: dict[str, str], texts: list[
 def _describe(queued: list[QueuedRule], left_out: int) -> RuleReply:
     listed = "\n".join(f"- {quote(rule.text)} (undo: `cortex retract {ids.shorten_id(rule.id)}`)" for rule in queued)
     notice = f"Cortex stored this for future sessions, privately on this machine:\n{listed}"
+    if everywhere := [ids.shorten_id(rule.id) for rule in queued if rule.flags["project"] == USER]:
+        notice += f"\nThis applies in all projects: {', '.join(everywhere)}."
     if left_out:
         notice += "\nThe other rules in this prompt were not stored."
     return RuleReply(

@@ -1,13 +1,15 @@
 """Detection of a user's lasting preferences and traits, which apply in every repository.
 
-Detection relies on how the text starts. It supports English, German, Spanish, French, Russian, Chinese, Japanese and
-Korean. Doubtful cases are rejected: showing one repository's fact everywhere does more harm than confining a preference
-to one repository.
+Detection relies on how the text starts, or on a scope such as "in all my projects". It supports English, German,
+Spanish, French, Russian, Chinese, Japanese and Korean. Doubtful cases are rejected: showing one repository's fact
+everywhere does more harm than confining a preference to one repository.
 """
 
 import functools
 import re
 from typing import NamedTuple
+
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 
 _TEXT_CHARS_MAX = 300
 
@@ -93,6 +95,23 @@ _LANGUAGES = (
 )
 # Excluded in every language: questions, multi-line texts, paths, source files and ticket numbers.
 _EXCLUSIONS = r"[?？\n]|\w/[\w-]*[/.]\w|\b(?:src|tests?|docs|lib)/|\w\.(?:py|tsx?|go|rs|java|toml|ya?ml|json)\b|#\d"
+# It must end the noun phrase, unlike "every repository method" and "all projects of this monorepo".
+_PROJECTS = (
+    r"(?:(?:projects|repos|repositories|codebases)\b(?! (?:of|in|under|inside|that|which|with|where)\b)"
+    r"|(?:project|repo|repository|codebase)(?=[,:;.!]|$| (?:i|you|use|always|never|from now on)\b))"
+)
+_IN_ALL = r"(?<!not )\b(?:in|for|across|to) (?:all|every|any|each)(?: one)?(?: of)?"
+_OWN_PROJECTS = compile_lazily(
+    rf"(?i){_IN_ALL} (?:my|the user['’]s) {_PROJECTS}|in allen meinen projekten|en todos mis proyectos"
+    r"|dans tous mes projets|во всех моих проектах"
+    r"|我的?所有的?(?:[项項]目|專案)|私の(?:すべて|全て)のプロジェクト|[제내] 모든 프로젝트"
+)
+_ALL_PROJECTS = compile_lazily(rf"(?i){_IN_ALL} (?:(?:my|our|future|other) )*{_PROJECTS}")
+
+
+def is_for_all_projects(rule: str) -> bool:
+    """Check whether a user's own rule says that it applies everywhere. In an agent's fact, that could be the team's."""
+    return bool(_ALL_PROJECTS().search(rule) or _OWN_PROJECTS().search(rule))
 
 
 def is_about_person(text: str) -> bool:
@@ -108,7 +127,7 @@ def is_about_person(text: str) -> bool:
             opening, exclusions = _compile_patterns(language)
             if opening.match(lowered) and not exclusions.search(lowered):
                 return True
-    return False
+    return _OWN_PROJECTS().search(text) is not None
 
 
 @functools.cache
