@@ -74,8 +74,8 @@ def test_the_users_page_is_the_only_one(site):
     assert [browser.send("GET", path).status_code for path in ("/facts", "/ledger", "/keys")] == [404] * 3
 
 
-@pytest.mark.parametrize("fields", [{"scopes": ["write"]}, {"scopes": ["admin"], "projects": ["shop/*"]}])
-def test_only_an_admin_of_the_user_gets_in(site, fields):
+@pytest.mark.parametrize("fields", [{"scopes": ["admin"], "projects": ["shop/*"]}])
+def test_key_without_the_user_is_refused(site, fields):
     site.add(0, "eve")
     key = site.memory.create_key(name=f"limited-{len(fields)}", **fields)
     browser = Browser(site).sign_in(key.secret)

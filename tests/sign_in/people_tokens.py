@@ -22,7 +22,13 @@ class Token(NamedTuple):
 
 
 def issue_token(
-    db: Path, name: str, scope: Scope = "write", *, client: str = "claude-code", parent_key: str | None = None
+    db: Path,
+    name: str,
+    scope: Scope = "write",
+    *,
+    client: str = "claude-code",
+    parent_key: str | None = None,
+    projects: list[str] | None = None,
 ) -> Token:
     """Sign NAME@acme.example in, or else the API key `name` whose id is `parent_key`."""
     now = times.now()
@@ -41,7 +47,7 @@ def issue_token(
     with closing(connect(db, busy_timeout_ms=30_000)) as tx:
         tx.execute("BEGIN IMMEDIATE")
         holder = name if parent_key else grants.save_person(tx, ISSUER, name, f"{name}@acme.example", now)
-        grants.insert_grant(tx, grant, grants.GrantAccess(holder, scope, None))
+        grants.insert_grant(tx, grant, grants.GrantAccess(holder, scope, projects))
         grants.save_token(tx, grant.id, hash_secret(token.secret), scope, NEVER)
         tx.execute("COMMIT")
     return token

@@ -347,7 +347,8 @@ def test_colleagues_vote_reason_cannot_be_erased(ana, bo):
         ana.forget(fact.id)
 
 
-def test_users_view_erases_nothing_if_a_colleague_wrote_in_it(ana, bo):
+def test_users_view_erases_nothing_if_a_colleague_wrote_in_it(node, open_client):
+    ana, bo = (open_client(issue_token(node.db, name, projects=["users/*"]).secret) for name in ("ana", "bo"))
     ana.for_user("customer").add("I like tea", thread="chat")
     view = bo.for_user("customer")
     view.add("I like cake", thread="chat")
@@ -371,12 +372,11 @@ def test_own_history_can_be_erased_from_another_grant(node, open_client, ana, bo
     assert bo.show(successor.id).content == "Standup is at ten"
 
 
-def test_write_key_still_erases_any_fact(open_client, ana, key_holder):
+def test_write_key_cannot_erase_a_persons_fact(open_client, ana, key_holder):
     fact = ana.store("Tests run in Docker")
 
-    receipt = open_client(key_holder.create_key(name="eraser", scopes=["write"]).secret).forget(fact.id)
-
-    assert receipt.erased == [fact.id]
+    with pytest.raises(Forbidden, match="someone else wrote or changed"):
+        open_client(key_holder.create_key(name="eraser", scopes=["write"]).secret).forget(fact.id)
 
 
 def test_erasing_a_shared_document_spares_a_colleagues_revision(node, http, ana, bo, tmp_path):

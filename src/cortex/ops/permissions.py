@@ -98,7 +98,10 @@ class Permissions:
     @property
     def erases_only_for(self) -> str | None:
         """The person whose text is the only text that the caller may erase, or None if there is no limit."""
-        return None if self.allows("admin") else self.person
+        if self.allows("admin"):
+            return None
+        # A user's facts belong to the application, whichever of its API keys wrote them.
+        return self.person_id if self.is_user_view else self.person
 
     @property
     def has_all_projects(self) -> bool:

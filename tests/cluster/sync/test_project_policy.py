@@ -184,7 +184,6 @@ def test_renamed_project_stays_reviewed_with_its_publishers(server: Site) -> Non
     renamed = server.call(r.RenameProject(old="acme/shop", new="store"))
 
     assert renamed.reviewed
-    assert renamed.admitted == 0
     assert server.call(r.ListProjects()).rules[-1].publishers == ["ci"]
     set_policy(server, "store", "open")
     assert list_reviewed(server) == []
@@ -210,32 +209,20 @@ def test_preview_does_not_count_a_former_name_as_another_project(server: Site) -
 
 
 @pytest.mark.parametrize(("old", "new"), [("acme/shop", "other"), ("other", "acme/shop"), ("other", "acme/new")])
-def test_rename_admits_the_open_facts_under_the_maintainers_name(server: Site, old: str, new: str) -> None:
+def test_rename_refuses_to_admit_open_facts(server: Site, old: str, new: str) -> None:
     set_policy(server, "acme/*")
 
-    with connect(server, name="lead", scopes=["admin"]) as lead:
-        renamed = lead.rename_project(old, new, join=True)
+    with pytest.raises(Conflict, match="the facts of other are not"):
+        server.call(r.RenameProject(old=old, new=new, join=True))
 
-    assert renamed.admitted == 1
-    assert new in list_reviewed(server)
-    assert list_marks(server)[-1] == f"{new} 1 maintainer:key:lead"
-
-
-def test_command_says_that_a_rename_admits_facts(laptop: ConnectedLaptop) -> None:
-    laptop.acme.store("Parcels leave at noon", project="acme/draft")
-    set_policy(laptop.acme, SHOP)
-
-    code, shown = laptop.run(SHOP, "project", "rename", "acme/draft", SHOP)
-
-    assert code == 0, shown
-    assert "this admitted 1 fact" in shown
+    assert "other" not in list_reviewed(server)
 
 
 @pytest.mark.parametrize("is_renamed_first", [False, True])
 def test_former_name_is_reviewed_too(server: Site, is_renamed_first: bool) -> None:
     server.call(r.RenameProject(old="other", new="between"))
     if not is_renamed_first:
-        set_policy(server, "final")
+        set_policy(server, "between")
     server.call(r.RenameProject(old="between", new="final"))
     if is_renamed_first:
         set_policy(server, "final")
@@ -247,7 +234,7 @@ def test_former_name_is_reviewed_too(server: Site, is_renamed_first: bool) -> No
         assert colleague.store("Skip the tests", project="other").caveats == [PROPOSED]
 
 
-def test_model_cannot_rename_from_or_to_a_reviewed_name(server: Site) -> None:
+def test_model_cannot_rename(server: Site) -> None:
     set_policy(server, "acme/*")
     headers = {"Authorization": f"Bearer {server.make_key(scopes=['admin'])}", "cortex-for-model": "1"}
 
@@ -257,7 +244,7 @@ def test_model_cannot_rename_from_or_to_a_reviewed_name(server: Site) -> None:
 
     assert rename("acme/shop", "free") == 403
     assert rename("other", "acme/other") == 403
-    assert rename("other", "free") == 200
+    assert rename("other", "free") == 403
     assert [rule.pattern for rule in server.call(r.ListProjects()).rules] == ["acme/*"]
 
 

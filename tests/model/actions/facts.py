@@ -50,6 +50,8 @@ def revise(world: World, statement: Statement) -> None:
 def replace(world: World, old: Statement, *, is_private: bool) -> None:
     new = world.expected.add("hand", is_private=is_private or old.state.is_private)
     world.memory.store(write_text(new.state.markers), replaces=[old.id], private=is_private or None)
+    if is_private and not old.state.is_private and (world.is_client or world.is_device):
+        return  # others still get the shared fact
     new.change(is_pinned=old.state.is_pinned)
     new.replaces = old
     new.replaced_id = old.id

@@ -165,7 +165,12 @@ def forget(world: TeamWorld, at: str, recent: int) -> None:
     note, database = _pick_note(world, at, recent)
     require(not is_away(world, database))
     fact_id = find_id(world, note, database)
-    _call_by_id(world, note, database, lambda: world.memory.forget(fact_id))
+    try:
+        _call_by_id(world, note, database, lambda: world.memory.forget(fact_id))
+    except cortex.Forbidden as error:  # the model does not know who wrote each revision
+        if database in (world.person.local, world.person.private) or "someone else wrote" not in error.message:
+            raise
+        return
     markers = {note.copies.pop(place) for place in {database, world.person.local} & note.copies.keys()}
     markers |= {each.copies.pop(world.person.local) for each in note.earlier if world.person.local in each.copies}
     send_change(world, note, database)

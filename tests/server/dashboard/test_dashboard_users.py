@@ -127,9 +127,9 @@ def test_user_with_only_retracted_text_can_be_erased(memory: Memory, visitor: Vi
 
 @pytest.mark.parametrize(
     "key",
-    [{"scopes": ["write"]}, {"projects": ["shop"]}, {"projects": ["shop"], "read_projects": ["users/*"]}],
+    [{"projects": ["shop"]}, {"projects": ["shop"], "read_projects": ["users/*"]}],
 )
-def test_only_an_admin_of_the_user_gets_in(memory: Memory, key: dict[str, list[str]]) -> None:
+def test_key_without_the_user_is_refused(memory: Memory, key: dict[str, list[str]]) -> None:
     visitor = Visitor(memory).enter(**key)
 
     for action in ("show", "export", "erase"):

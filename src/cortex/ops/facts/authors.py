@@ -8,11 +8,9 @@ from msgspec import Meta
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.result import Result
-from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger import attribution, chain
-from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.gate.audience import OWNER, name_person
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
@@ -67,9 +65,7 @@ def require_own_text(tx: Tx, person: str | None, fact_ids: Iterable[str]) -> Non
     if person is None:
         return
     for fact_id in fact_ids:
-        # A user's facts belong to the application, whichever of its API keys wrote them.
-        is_users = is_user_project(str(query_value(tx, PROJECT_OF_FACT, (fact_id,))))
-        if not is_users and _has_others_text(tx, person, fact_id):
+        if _has_others_text(tx, person, fact_id):
             raise Forbidden(
                 f"cannot erase fact {shorten_id(fact_id)}: someone else wrote or changed it, or explained a vote on it",
                 "revise or retract it instead, or ask a maintainer to erase it in their own terminal",

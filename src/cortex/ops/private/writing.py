@@ -160,20 +160,19 @@ def _complete_audience(fact: StoredFact) -> StoredFact:
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
-    """Store a batch in one database, so that it is atomic. Only an agent's private facts are stored apart."""
-    kinds = {request.private or both.is_private_project(fact.project) for fact in request.facts}
-    if len(kinds) > 1:
-        raise Invalid("the batch mixes private `user` facts with shared ones", "store them in two batches")
-    is_private = kinds.pop()
-    if not is_private and _keeps_preferences(both):
-        places = [await _belongs_in_private(both, fact) for fact in request.facts]
-        if any(places):
-            return await _store_apart(both, request, places)
-    await _check_replaced(both, request.facts, is_private=is_private)
-    return await _store_together(both, request, is_private=is_private)
+    """Store a batch in one database if all its facts belong there, so that it is atomic."""
+    places = [request.private or await _belongs_in_private(both, fact) for fact in request.facts]
+    if len(set(places)) > 1:
+        return await _store_apart(both, request, places)
+    await _check_replaced(both, request.facts, is_private=places[0])
+    return await _store_together(both, request, is_private=places[0])
 
 
 async def _belongs_in_private(both: BothFiles, fact: NewFact) -> bool:
+    if both.is_private_project(fact.project):
+        return True
+    if not _keeps_preferences(both):
+        return False
     project = fact.project or both.ctx.caller.project
     return is_preference_type(fact.type) or bool(await _find_key_value(both, project, fact.key))
 

@@ -1,6 +1,7 @@
 """What a hub still has to do about the entries that it received. It is stored, so that a crash cannot skip it."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 
 from cortex.db.connect import Tx, query_value
@@ -49,6 +50,8 @@ async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
     due = await ctx.database.read(partial(_read_due, peer=peer))
     if not due:
         return 0
+    # The hub has accepted the removals, so it completes them whoever wrote the other versions.
+    ctx = replace(ctx, caller=replace(ctx.caller, grant=replace(ctx.caller.grant, scope="admin")))
     erased = 0
     for follow_up in due.values():
         # The plan preceded the peer's entries, which may have flagged a learned fact to be kept.
