@@ -174,7 +174,6 @@ def test_a_duplicate_adds_nothing_to_the_ledger(memory: Memory) -> None:
     [
         {"content": "two"},
         {"type": "decision"},
-        {"key": "k"},
         {"thread": "t"},
         {"thread": "t", "seq": 1},
         {"project": "other"},

@@ -362,7 +362,7 @@ def test_terminal_output_shows_similar_and_contradicting_facts(memory: Memory) -
     first = memory.store(BACKUP, key="backup")
     memory.clock.advance(hours=1)
     stored = memory.store(f"{BACKUP} daily", key="backup")
-    other = memory.store(f"{BACKUP} daily")
+    other = memory.store(f"{BACKUP} daily.")
     screen = Screen(width=None, color=False, now=NOW)
 
     told = renderers.render_result(stored, screen)

@@ -35,9 +35,16 @@ _ENVIRONMENT = {
     "CORTEX_RESIDENT": "off",
     "CORTEX_VERIFY_EVERY_SECONDS": "0",
     "CORTEX_VERIFY_FULL_SECONDS": "0",
-    "CORTEX_BACKUP_PASSPHRASE": "a passphrase for tests",
     "GIT_CONFIG_NOSYSTEM": "1",
 }
+
+
+def drive_with_passphrase(words: list[str]) -> tuple[int, bytes, bytes]:
+    """Run a command line. Only archives get a passphrase, because it would encrypt the plain backups too."""
+    with pytest.MonkeyPatch.context() as patch:
+        if words[0] == "restore" or (words[0] == "backup" and "--all" in words):
+            patch.setenv("CORTEX_BACKUP_PASSPHRASE", "a passphrase for tests")
+        return drive(words)
 
 
 class Sandbox:
@@ -96,7 +103,7 @@ class Sandbox:
 
     def run_command(self, *words: object, exit_codes: Sequence[int] = (0,)) -> tuple[int, str]:
         """Run a command line, and return its exit code and output."""
-        code, out, err = drive([str(word) for word in words])
+        code, out, err = drive_with_passphrase([str(word) for word in words])
         output = (out + err).decode()
         assert code in exit_codes, f"REFUSED: `cortex {words[0]}` exited with {code}: {output}"
         return code, output

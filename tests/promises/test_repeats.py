@@ -82,6 +82,14 @@ def test_repeat_keeps_the_author_and_the_votes(memory: Memory) -> None:
     assert memory.call(r.VerifyLedger()).ok
 
 
+def test_shared_fact_begins_with_its_last_statement(memory: Memory) -> None:
+    *_, repeat = store_monthly(memory, TUESDAY, THURSDAY, TUESDAY, private=True)
+
+    (shared,) = memory.call(r.SharePrivate(ids=[repeat.id])).facts
+
+    assert memory.call(r.ShowFact(id=shared.id)).valid_from == repeat.repeated_at
+
+
 def test_retry_is_no_repeat(memory: Memory) -> None:
     batch = r.StoreFacts(facts=[r.NewFact(content=TUESDAY), r.NewFact(content=THURSDAY)])
     memory.call(batch)

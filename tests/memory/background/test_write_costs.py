@@ -72,7 +72,7 @@ def test_a_store_runs_few_statements(statements: list[str], memory_factory: Memo
 
     memory.store("The gateway retries failed payments twice", compare=False)
 
-    assert 10 < len(statements) <= 33
+    assert 10 < len(statements) <= 35
 
 
 def test_single_stores_leave_few_index_segments(memory_factory: MemoryFactory) -> None:

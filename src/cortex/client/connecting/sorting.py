@@ -245,6 +245,7 @@ def build_upload(fact: Fact) -> NewFact:
         if name in _SHARED_META or not (name.startswith("cortex.") or _has_local_path({name: value}))
     }
     values["meta"] = meta or None
+    values["valid_from"] = fact.stated_at  # or it would seem older than a fact that its repeat has overruled
     if fact.source is not None and (Path(fact.source).is_absolute() or _has_local_path(fact.source)):
         values["source"] = None
     return NewFact(**values, project=fact.project, at=[])

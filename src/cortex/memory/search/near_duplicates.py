@@ -201,14 +201,11 @@ def find_similar(tx: Tx, facts: Sequence[Fact], view: TimeView) -> list[list[str
 
 def find_same_text(tx: Tx, project: str, content: str, *, has_key: bool) -> list[int]:
     """Return the rows of the revisions with exactly this text. Sections are left out, since their key is a place."""
-    project_id = projects.find_number(tx, project)
-    minhashes = compute_text_minhashes(content)
-    if project_id is None or not minhashes:
-        return []
+    mark = f"(SELECT id % {1 << _PROJECT_BITS} FROM project WHERE name = ?) << {_MINHASH_BITS} | ?"
     rows: Any = tx.execute(
-        f"SELECT r.id FROM ({_LATEST}) CROSS JOIN revision AS r ON r.id = revision_id"
+        f"SELECT r.id FROM ({_LATEST.replace('?', f'({mark})')}) CROSS JOIN revision AS r ON r.id = revision_id"
         f" WHERE r.content = ? AND (r.key IS NOT NULL) = ? AND NOT {IS_SECTION}",
-        (_add_project_bits(project_id, minhashes[-1]), content, has_key),
+        (project, max(compute_text_minhashes(content), default=None), content, has_key),
     )
     return [row_id for (row_id,) in rows]
 

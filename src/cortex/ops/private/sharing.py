@@ -251,6 +251,7 @@ def _make_store(fact: Fact, replaces: list[str]) -> StoreFact:
         meta.pop("asked", None)
         values["content"] = kept_sessions.remove_prompt_text(fact.content)
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
+    values["valid_from"] = fact.stated_at  # or it would seem older than a fact that its repeat has overruled
     if QUOTE_KEY in (fact.meta or ()):
         values["confidence"] = "stated"  # Sharing a learned fact accepts it.
     if UNSHARED_KEY in (fact.meta or ()) and fact.type == "knowledge":
