@@ -181,7 +181,7 @@ def _list_matches(text: str, *, skips_ids: bool = False) -> list[Match]:
         matches += connection_strings.find_passwords(text, lowered)
     if _contains_any(lowered, _NAME_PARTS):
         matches += _find_named_values(text, _list_names(text, lowered), _VALUE, skips_ids=skips_ids)
-    if _KEY_RUN in words and _contains_any(lowered, password_words.KEY_STEMS) and _has_key(text):
+    if _KEY_RUN in words and _contains_any(lowered, password_words.KEY_STEMS) and _may_have_key(text, lowered):
         names = _TRANSLATED_NAME().finditer(lowered)
         matches += _find_named_values(text, names, _TRANSLATED_VALUE, skips_ids=skips_ids)
     if password_sentences.mentions_password(lowered):
@@ -261,8 +261,13 @@ def _list_names(text: str, lowered: str) -> Iterable[re.Match[str]]:
     return _NAME().finditer(lowered, first.start())
 
 
-def _has_key(text: str) -> bool:
-    return any(any(map(str.isdigit, run)) and secret_values.is_key(run) for run in _KEY().findall(text))
+def _may_have_key(text: str, lowered: str) -> bool:
+    for run in _KEY().finditer(text):
+        before = lowered[max(0, run.start() - _CREDENTIAL_LABEL_CHARS_MAX) : run.start()]
+        has_label = any(map(str.isdigit, run[0])) and _contains_any(before, password_words.KEY_STEMS)
+        if has_label and secret_values.is_key(run[0]):
+            return True
+    return False
 
 
 def _find_named_values(

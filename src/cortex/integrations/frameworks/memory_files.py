@@ -68,7 +68,8 @@ class MemoryFiles:
         if fact.duplicate:
             raise exists_error
         if fact.slot_before is not None:  # another process created the file first
-            await self._connection.call(RetractFact(id=fact.id))  # only this makes the first file current again
+            with suppress(Conflict, NotFound):  # unlike an erasure, this makes the first file current again
+                await self._connection.call(RetractFact(id=fact.id))
             raise exists_error
         return f"File created successfully at: {path}"
 
