@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+import cortex
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
@@ -88,14 +89,32 @@ def test_a_damaged_export_is_reported(memory: Memory, export: Path, name: str) -
     assert not import_path(memory, export).complete
 
 
-@pytest.mark.parametrize("listing", ["dms.json", "groups.json", "mpims.json"])
-def test_a_dry_run_warns_about_private_conversations(memory: Memory, export: Path, listing: str) -> None:
-    (export / listing).write_text('[{"id": "D01"}]')
-    shutil.copytree(export / "ops", export / "D01")
+@pytest.mark.parametrize("is_archive", [False, True])
+@pytest.mark.parametrize(
+    ("listing", "channel", "folder"),
+    [
+        ("dms.json", {"id": "D01"}, "D01"),
+        ("groups.json", {"id": "G01", "name": "salaries"}, "salaries"),
+        ("mpims.json", {"id": "G02", "name": "mpdm-ana--ben-1"}, "mpdm-ana--ben-1"),
+        ("dms.json", {"id": "D01"}, "D024BE91L"),
+    ],
+)
+def test_private_conversations_stay_private(
+    export: Path, tmp_path: Path, listing: str, channel: dict[str, str], folder: str, is_archive: bool
+) -> None:
+    (export / listing).write_text(json.dumps([channel]))
+    (export / folder).mkdir()
+    message = {**MESSAGES[1], "type": "message", "ts": "1704196800.000000", "text": "I am interviewing elsewhere"}
+    (export / folder / "2024-01-02.json").write_text(json.dumps([message]))
+    path = shutil.make_archive(str(export), "zip", export) if is_archive else export
 
-    report = import_path(memory, export, dry_run=True)
+    with cortex.open(tmp_path / "data" / "a.db", home=tmp_path / "home", embedder_kind="none") as memory:
+        assert memory.import_files([str(path)]).complete
+        texts = [fact.content for fact in memory.list_facts()]
 
-    assert [Path(file.path).parent.name for file in report.files if "--private" in str(file.notices)] == ["D01"]
+    assert sorted(texts) == sorted([*TEXTS, "Ana Lee: I am interviewing elsewhere"])
+    assert b"interviewing" not in (tmp_path / "data" / "a.db").read_bytes()
+    assert b"Build passed" in (tmp_path / "data" / "a.db").read_bytes()
 
 
 def test_a_log_with_similar_keys_is_not_slack(memory: Memory, export: Path) -> None:

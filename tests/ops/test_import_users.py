@@ -62,13 +62,25 @@ def test_each_user_finds_their_memories(memory, write):
 
 
 @pytest.mark.parametrize("form", ["mem0", "openmemory"])
-def test_merging_users_warns(memory, write, form):
-    assert memory.import_files(write(row(None), name="other.json"), format=form).files[0].notices == []
+def test_several_users_are_kept_apart_by_default(memory, write, form):
+    assert memory.import_files(write(row("ann", "Tea"), row("bo", "Coffee")), format=form).complete
 
-    (notice,) = memory.import_files(write(row("ann"), row("Ann"), row(7)), format=form).files[0].notices
+    assert texts(memory, "ann") == ["Tea"]
+    assert memory.for_user("bo").erase().facts == 1
+    assert memory.list_facts() == []
 
-    assert "3 users are merged" in notice
-    assert "--user-prefix" in notice
+
+def test_users_with_a_file_each_are_kept_apart_by_default(memory, write):
+    memory.import_files(write(row("ann", "Tea"), name="a.json") + write(row("bo", "Coffee"), name="b.json"))
+
+    assert texts(memory, "ann") == ["Tea"]
+    assert texts(memory, "bo") == ["Coffee"]
+
+
+def test_one_persons_memory_goes_into_the_project(memory, write):
+    memory.import_files(write(row("ann", "Tea", id=1), row("ann", "Coffee", id=2)))
+
+    assert len(memory.list_facts()) == 2
 
 
 @pytest.mark.parametrize("form", ["mem0", "openmemory"])

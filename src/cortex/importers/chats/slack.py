@@ -30,6 +30,8 @@ _USER_LISTS = ("users.json", "org_users.json")
 _PRIVATE_LISTS = ("groups.json", "mpims.json", "dms.json")
 _CHANNEL_LISTS = ("channels.json", *_PRIVATE_LISTS)
 _ID = re.compile(r"\b[UWCG][A-Z0-9]{2,20}\b")
+# These folders are private even without the export's lists.
+_DIRECT_FOLDER = re.compile(r"D[A-Z0-9]{8,20}|mpdm-.+")
 _MARKUP = re.compile(r"<([^<>|\n]++)(?:\|([^<>]*+))?>")
 _SKIPPED_SUBTYPES = {
     **dict.fromkeys(("channel_join", "channel_leave", "group_join", "group_leave"), "someone joined or left"),
@@ -64,8 +66,6 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
         for entry in turns.number_turns(messages, thread, dates):
             yield structs.replace(entry, previous=rows.get(entry.where)) if isinstance(entry, Item) else entry
     yield from dates.list_notices()
-    if export.get("is_private"):
-        yield Notice("this is a private channel or direct message; without --private, the project's readers can see it")
     if reader.has_unknown_ids:
         yield Notice("some people or channels keep their ids, because the export's lists are missing or lack them")
 
@@ -75,6 +75,11 @@ class SlackNames:
 
     def __init__(self) -> None:
         self._read_names = cache(_read_names)
+
+    def is_private(self, path: Path) -> bool:
+        """Check whether a day's file is from a private channel or a direct message."""
+        channels = self._read_names(path.parent.parent, _PRIVATE_LISTS)
+        return path.parent.name in {*channels, *channels.values()} or bool(_DIRECT_FOLDER.fullmatch(path.parent.name))
 
     def add_to(self, path: Path, options: ReadOptions) -> str | None:
         """Return a day's file with the names that it needs, or None if it is not in a channel of an export."""
@@ -91,7 +96,6 @@ class SlackNames:
         export = {
             "thread": f"slack:{channel}/{path.stem}",
             "title": channels[channel] and f"#{channels[channel]}",
-            "is_private": channel in self._read_names(root, _PRIVATE_LISTS),
             "names": {key: name for key in _ID.findall(text) if (name := people.get(key) or channels.get(key))},
         }
         return f"{text}\n{json.dumps({_NAMES_KEY: export})}\n"

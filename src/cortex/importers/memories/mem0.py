@@ -7,7 +7,7 @@ from cortex.importers import files
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, check_item
 from cortex.importers.memories import sqlite_tables
-from cortex.importers.memories.memory_items import build_memory, warn_of_merged_users
+from cortex.importers.memories.memory_items import build_memory, note_single_user
 from cortex.importers.records import json_records, record_ids
 from cortex.importers.records.json_records import Record
 
@@ -27,8 +27,8 @@ def read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:
 def _read_entries(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     dates = DateReader(options)
     if files.is_sqlite(path):
-        yield Notice(f"{NO_USERS}, so all users are merged; --user-prefix keeps them apart in a JSON export")
-    for record in warn_of_merged_users(read_records(path, options)):
+        yield Notice(f"{NO_USERS}, so all users are merged; a JSON export keeps them apart")
+    for record in note_single_user(read_records(path, options)):
         if not isinstance(record, Record):
             yield record
         elif record.group == "relations":

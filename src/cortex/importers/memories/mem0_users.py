@@ -37,6 +37,17 @@ def read_by_user(path: Path, form: str, name: str, options: ReadOptions) -> dict
     return groups
 
 
+def list_users(path: Path, form: str, options: ReadOptions) -> set[str]:
+    """Return a file's user ids. Stop at the second, which shows that it is an application's."""
+    users: set[str] = set()
+    for record in _read_records(path, form, options):
+        if isinstance(record, Record) and (user := find_user(record)) is not None:
+            users.add(str(user))
+        if len(users) > 1:
+            break
+    return users
+
+
 def _read_records(path: Path, form: str, options: ReadOptions) -> Iterator[Record | Skip]:
     if form == "openmemory":
         return openmemory.read_memories(path, options)

@@ -98,19 +98,14 @@ def find_user(record: Record) -> object:
     return None
 
 
-def warn_of_merged_users(records: Iterable[Record | Skip]) -> Iterator[Record | Skip | Notice]:
-    """Yield the records, and then a warning if they name users. Other files or imports may hold further users."""
-    users = set()
+def note_single_user(records: Iterable[Record | Skip]) -> Iterator[Record | Skip | Notice]:
+    """Yield the records, and then a notice if they name a user. Only an import with several is an application's."""
+    has_user = False
     for record in records:
-        if isinstance(record, Record) and (user := find_user(record)) is not None:
-            users.add(str(user))
+        has_user |= isinstance(record, Record) and find_user(record) is not None
         yield record
-    if len(users) > 1:
-        yield Notice(
-            f"the memories of {len(users):,} users are merged into one project; --user-prefix users keeps them apart"
-        )
-    elif users:
-        yield Notice("this user is merged with any others in the project; --user-prefix users keeps them apart")
+    if has_user:
+        yield Notice("this is one person's memory, so it is in the project; `for_user` needs --user-prefix users")
 
 
 def _is_deleted(rest: dict[str, Any], state: str) -> bool:

@@ -8,7 +8,7 @@ from cortex.importers import files
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, ReadOptions, Skip
 from cortex.importers.memories import sqlite_tables
-from cortex.importers.memories.memory_items import build_memory, warn_of_merged_users
+from cortex.importers.memories.memory_items import build_memory, note_single_user
 from cortex.importers.records import json_keys, json_records, record_ids
 from cortex.importers.records.json_records import Record
 
@@ -23,7 +23,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 def _read_entries(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     dates = DateReader(options, zone=UTC)
-    for record in warn_of_merged_users(read_memories(path, options)):
+    for record in note_single_user(read_memories(path, options)):
         yield build_memory(record, name, "mem0", dates) if isinstance(record, Record) else record
     yield from dates.list_notices()
 

@@ -65,6 +65,9 @@ class SourceFile(Struct, frozen=True, kw_only=True):
     name: str
     format: str | None = None
     error: str | None = None
+    # Whether its origin limited its readers, as with a direct message, and whether it is an export of several users.
+    is_private: bool = False
+    has_users: bool = False
     # Where git may know the file, even if `path` has become a copy, and the commit whose history dates its lines.
     original: str = ""
     commit: str = "HEAD"

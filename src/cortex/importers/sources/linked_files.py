@@ -70,9 +70,9 @@ class LinkedFiles:
         try:
             if text := names.add_to(resolve_path(path), self._options):
                 self._write(source, [text])
+            return structs.replace(source, is_private=names.is_private(resolve_path(path)))
         except (CortexError, OSError) as error:
             return structs.replace(source, error=str(error))
-        return source
 
     def _select(self, form: str, *suffixes: str) -> list[SourceFile]:
         return [

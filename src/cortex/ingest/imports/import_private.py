@@ -71,7 +71,7 @@ class FileRouter:
 
     async def import_file(self, source: SourceFile) -> FileImported:
         ctx = self._ctx
-        if self._request.user_prefix is not None:
+        if source.has_users or self._request.user_prefix is not None:
             from cortex.ingest.imports.import_users import import_by_user  # imported late: it loads mem0's readers
 
             _, decisions, _ = self._state[False]

@@ -152,7 +152,7 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         ),
     ] = False
     user_prefix: (
-        Annotated[_Option, Meta(description="Keep mem0's users apart, under this prefix. `for_user` reads `users`.")]
+        Annotated[_Option, Meta(description="The prefix for mem0's users. With several, the default is `users`.")]
         | None
     ) = None
     scopes: (
@@ -171,9 +171,7 @@ class ImportFiles(Request[ImportReport], frozen=True, kw_only=True):
         if self.user_prefix is not None:
             make_user_project("any user", self.user_prefix)  # checks the prefix
             if self.follow or self.end_missing:
-                raise Invalid(
-                    "`user_prefix` cannot be combined with `follow` or `end_missing`", "import the files without them"
-                )
+                raise Invalid("cannot import users with `follow` or `end_missing`", "import the files without them")
         if self.follow and (self.all_projects or self.restore_forgotten or not STANDARD_INPUT.isdisjoint(self.paths)):
             raise Invalid(
                 "`follow` cannot be combined with standard input, `all_projects` or `restore_forgotten`",

@@ -14,7 +14,9 @@ from urllib.parse import unquote
 from msgspec import structs
 
 from cortex.base import limits
+from cortex.errors import CortexError
 from cortex.importers import file_kinds, files
+from cortex.importers.detect import detect
 from cortex.importers.notes import markdown, successors
 from cortex.importers.sources.collect import SourceFile, SourceFiles
 from cortex.importers.sources.folders import LOGSEQ_COPIES, SkippedFile
@@ -54,7 +56,7 @@ async def import_sources(
         notion_exports.keep_archive_names(source_files, pages)
         sources, extra_names = await _keep_known_names(source_files, target)
         sources, repeated = await asyncio.to_thread(_join_linked_files, sources, source_files, request)
-        readable = [source for source in sources if source.error is None]
+        readable = await asyncio.to_thread(_mark_users, [each for each in sources if each.error is None], request)
         # Deleted files end first, so that a file which was moved finds its earlier facts ready to be continued.
         moved = notion_exports.list_moved(sources, pages)
         deleted = [report_unread(name, "notion", ended=await target.end_document(name)) for name in moved]
@@ -100,6 +102,22 @@ def _join_linked_files(
     from cortex.importers.sources.linked_files import LinkedFiles
 
     return LinkedFiles(sources, source_files.make_temporary_folder(), request.read_options()).join()
+
+
+def _mark_users(sources: list[SourceFile], request: ImportFiles) -> list[SourceFile]:
+    """Mark the exports of mem0 if they have several users. Each user may have a file."""
+    users: dict[str, set[str]] = {}
+    for source in sources:
+        with suppress(CortexError, OSError):  # the file's import reports it
+            form = source.format or file_kinds.find_document_format(source.path)
+            form = form or detect(Path(source.path), request.read_options())
+            if form in {"mem0", "openmemory"}:
+                from cortex.importers.memories.mem0_users import list_users  # few imports need it
+
+                users[source.path] = list_users(Path(source.path), form, request.read_options())
+    if len(set().union(*users.values())) < 2:
+        return sources
+    return [structs.replace(source, has_users=bool(users.get(source.path))) for source in sources]
 
 
 async def _import_readable(

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from cortex.base.plurals import format_count
 from cortex.base.progress import ignore_progress
-from cortex.base.user_projects import is_user_project, make_user_project
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_user_project
 from cortex.errors import Corrupt, CortexError, Invalid, TooLarge
 from cortex.importers import files
 from cortex.importers.detect import detect
@@ -50,7 +50,10 @@ async def import_by_user(
     if ctx.settings.is_private_file:
         raise Invalid("cannot import users into the private database", "leave out `private`, and use a shared project")
     path = Path(source.path)
+    is_default = request.user_prefix is None
+    request = structs.replace(request, user_prefix=request.user_prefix or DEFAULT_PREFIX)
     try:
+        request.check()
         await asyncio.to_thread(files.check_size, path)
         form = source.format or await asyncio.to_thread(detect, path, request.read_options())
         users = await asyncio.to_thread(mem0_users.read_by_user, path, form, source.name, request.read_options())
@@ -58,6 +61,8 @@ async def import_by_user(
         return report_unread(source.path, source.format or "", error=str(error))
     source = structs.replace(source, format=form)
     total = ImportTask(ctx, source, project, request, {}, decisions, ImportedReviews())
+    if is_default:
+        total.notice("the import has several users, so each has a memory of their own; see `cortex list --user ID`")
     # A file with one user may be named after them, and Cortex stores no user ids.
     ids = list(filter(None, users))
     label = mem0_ids.DOCUMENT if len(ids) == 1 and ids[0] in source.name else source.name
