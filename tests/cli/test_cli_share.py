@@ -336,7 +336,7 @@ def test_refusals_write_nothing(ana: Teammate) -> None:
     refused = {
         "secret": ana.store(SECRET, "--allow-secret"),
         "cortex private share": ana.store("The cellar is damp", "--private"),
-        "personal": ana.store("Tabs are fine", "--project", "user"),
+        "it is private": ana.store("Tabs are fine", "--project", "user"),
         "in the project": ana.store("Billing runs nightly", "--project", "other"),
         "episode": ana.store("Fixed the export", "--type", "episode"),
         "not confirmed": ana.store("Retry the upload", "--tag", "unconfirmed"),

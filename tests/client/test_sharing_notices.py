@@ -8,8 +8,6 @@ from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop  # noqa: F401
 from tests.cluster.sync.sites import Site
 
-from cortex import settings
-from cortex.cli import terminal
 from cortex.integrations.hooks import command, hub_sync
 from cortex.requests import ExportLedger, RevokeKey
 
@@ -48,10 +46,9 @@ def install() -> str:
     return succeed("install", "--client", "claude-code")
 
 
-@pytest.mark.parametrize("order", ["install first", "url first", "terminal"])
-def test_new_client_keeps_user_private(server, monkeypatch, order):
+@pytest.mark.parametrize("order", ["install first", "url first", "no install"])
+def test_new_client_keeps_user_private(server, order):
     succeed("store", "user", "I read slowly")
-    monkeypatch.setattr(terminal, "is_interactive", lambda: order == "terminal")
     if order == "install first":
         install()
     become_client(server)
@@ -64,29 +61,6 @@ def test_new_client_keeps_user_private(server, monkeypatch, order):
     assert "I read slowly" in succeed("recall")
     succeed("config", "set", "url", "--unset")
     assert "I read slowly" in succeed("recall")
-
-
-def test_ci_and_existing_clients_keep_sharing_user(server, monkeypatch):
-    monkeypatch.setenv("CI", "true")
-    become_client(server)
-    install()
-    monkeypatch.delenv("CI")
-
-    assert "cortex private enable" in install()
-    assert "cortex private enable" in succeed("config", "set", "url", server.url)
-    succeed("store", "user", "Keep answers short")
-    assert server.texts() == ["Keep answers short"]
-
-
-def test_operator_who_becomes_a_client_leaves_the_served_facts(server, monkeypatch):
-    succeed("init")
-    succeed("key", "create", "--name", "bo")
-    succeed("store", "user", "Bo likes tabs")
-    monkeypatch.setattr(terminal, "is_interactive", lambda: True)
-
-    become_client(server)
-
-    assert not settings.load().private_db.exists()
 
 
 def test_url_says_that_it_hides_local_facts(server):
@@ -105,9 +79,9 @@ def test_doctor_passes_with_an_ordinary_key(server, key):
 
     assert "admin" not in output
     assert "WARN   API key for" in output
-    assert "WARN   personal facts" in output
-    succeed("private", "enable")
-    assert "ok     personal facts" in succeed("doctor")
+    assert "ok     personal facts" in output
+    succeed("private", "enable", "--share-user")
+    assert "WARN   personal facts" in succeed("doctor")
 
 
 def test_doctor_fails_if_the_key_refuses_the_agent(server, monkeypatch):

@@ -6,7 +6,7 @@ import pytest
 
 from cortex.base.user_projects import make_user_project
 from cortex.memory.facts.application_data import ITEM_TYPE
-from cortex.requests import Reindex, ReviseFact, VerifyLedger
+from cortex.requests import EnablePrivate, Reindex, ReviseFact, VerifyLedger
 from memory_harness import Memory
 
 OLD = "The weekly report is sent on Monday morning"
@@ -32,6 +32,7 @@ def list_links(memory: Memory) -> list[tuple[str, str]]:
     ],
 )
 def test_users_are_not_compared_with_other_projects(memory: Memory, first: str, second: str, is_related: bool) -> None:
+    memory.call(EnablePrivate(share_user=True))
     memory.store("Likes tea", project=ANNA)
     old = memory.store(OLD, project=first)
     memory.clock.advance(days=1)

@@ -19,6 +19,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
 from cortex.ops.facts.write import NewFact
 from cortex.requests import (
+    EnablePrivate,
     ExportFacts,
     ForgetFact,
     ImportFiles,
@@ -60,6 +61,7 @@ def random_fact(rng: random.Random, number: int) -> NewFact:
 
 
 def fill(memory: Memory, count: int, seed: int, *, changes: bool) -> None:
+    memory.call(EnablePrivate(share_user=True))  # `describe` reads only the shared database
     rng = random.Random(seed)
     for start in range(0, count, 25):
         stored = memory.call(StoreFacts(facts=[random_fact(rng, start + n) for n in range(25)])).facts
@@ -119,6 +121,7 @@ def test_a_restored_memory_is_the_same(
     fill(memory, count, seed=len(name) + history, changes=history or name == "all.jsonl")
     path = memory.path if name == "memory.db" else export(memory, name, history=history)
     other = memory_factory("other.db")
+    other.call(EnablePrivate(share_user=True))
 
     first = restore(other, path)
     again = restore(other, path)

@@ -260,7 +260,7 @@ def test_contradicting_fact_is_marked(memory: Memory) -> None:
     everywhere = recall(memory, all_projects=True)
 
     assert [fact.contradicts for fact in briefing.facts] == [[], [own.id]]
-    assert f' key="indent" contradicts {own.id[-8:]}] "Indent the code of every' in briefing.text
+    assert f' key="indent" contradicts {own.id[-8:]}' in briefing.text
     assert len(everywhere.facts) == 3
     assert {fact.id for fact in everywhere.facts if own.id in fact.contradicts} == {general.id}
     check(briefing)

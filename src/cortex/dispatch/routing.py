@@ -56,7 +56,7 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
         case "store_batch":
             from cortex.ops.private.personal import store_batch as route
         case "move":
-            from cortex.ops.private.writing import move as route
+            from cortex.ops.private.personal import move as route
         case "unretract":
             from cortex.ops.private.writing import unretract as route
         case "rename_project":
@@ -108,7 +108,8 @@ async def _route[R: Struct](backend: Backend, private: Context, operation: Opera
     if operation.private.reads_sources or operation.private.route is None:
         return await backend.run_shared(operation, request)
     route = cast("Callable[[BothFiles, Request[R]], Awaitable[R]]", load_route(operation.private.route))
-    both = await _pair_databases(backend, private)
+    # A review reads both databases through `ops/sources`, which hides `user` only in the shared one.
+    both = await _pair_databases(backend, private, may_hide_user=operation.private.route != "review")
     try:
         return await route(both, request)
     except NotFound as error:
@@ -125,12 +126,12 @@ async def _route[R: Struct](backend: Backend, private: Context, operation: Opera
     return await route(both, followed)
 
 
-async def _pair_databases(backend: Backend, private: Context) -> BothFiles:
+async def _pair_databases(backend: Backend, private: Context, *, may_hide_user: bool) -> BothFiles:
     # Nearly every request reads this, so avoid a thread switch if possible.
     keeps_user = private.database.try_read_now(has_private_user_project)
     if keeps_user is None:
         keeps_user = await private.database.read(has_private_user_project)
-    if keeps_user and backend.local is not None:
+    if keeps_user and may_hide_user and backend.local is not None:
         backend = LocalBackend(replace(backend.local, hides_user=True))
 
     def run_on[R: Struct](ctx: Context, request: Request[R]) -> Awaitable[R]:

@@ -59,14 +59,14 @@ def test_sharing_has_no_tool_and_no_route() -> None:
     assert BY_NAME["private.share"].http == ()
 
 
-def test_private_file_does_not_affect_user_facts_or_stores(sites: Sites) -> None:
+def test_private_file_does_not_affect_other_stores(sites: Sites) -> None:
     laptop = sites("laptop")
     laptop.store(NOTE, private=True)
 
     laptop.store("I prefer tea", project="user")
     laptop.store("The port is 80", key="port")
 
-    assert set(laptop.texts()) == {"I prefer tea", "The port is 80"}
+    assert laptop.texts() == ["The port is 80"]
     assert laptop.call(ask.Diagnose()).ok
     assert local_node.prepare_forwarded_request(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
 

@@ -241,6 +241,7 @@ def test_decisions_do_not_push_meta_over_its_limit(sites: Sites) -> None:
 
 def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
     site = sites("laptop")
+    site.call(ask.EnablePrivate(share_user=True))
     fill(site, project="user")
 
     site.join(hub)
@@ -253,6 +254,7 @@ def test_decisions_move_into_the_private_file(sites: Sites, hub: Site) -> None:
 @pytest.mark.parametrize("projects", [("user", "work"), ("work", "user")])
 def test_a_link_stays_dismissed_when_one_fact_becomes_private(sites: Sites, projects: tuple[str, str]) -> None:
     site = sites("alone")
+    site.call(ask.EnablePrivate(share_user=True))
     for text, project in zip((OLD, NEW), projects, strict=True):
         site.store(text, project=project)
     assert "update" in kinds(site)

@@ -12,6 +12,7 @@ from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 from cortex.mcp.transports.build import build_http_app
 from cortex.ops.node.api_keys import ListKeys, RevokeKey
+from cortex.requests import EnablePrivate
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.server import headers
 from cortex.server.authentication import Authenticator
@@ -47,6 +48,7 @@ class AdmissionServer:
         options = {"serve_public_url": PUBLIC_URL, "verify_every_seconds": 0, "verify_full_seconds": 0}
         self.site = Site(self._folder, "node", WordEmbedder(), **options)
         self._cleanup.callback(self.site.close)
+        self.site.call(EnablePrivate(share_user=True))  # people store `user` facts with their API keys
         self._runner = self._cleanup.enter_context(asyncio.Runner())
         self._runner.run(self._build_apps())
         self._cleanup.callback(lambda: self._runner.run(self._mcp.close()))

@@ -4,14 +4,16 @@ import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from functools import partial
+from typing import TYPE_CHECKING
 
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
-from cortex.memory.model import StoredFact
+from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.projects import private_record
 from cortex.memory.state_records import LAST_SYNC
+from cortex.ops.calls import add_notes
 from cortex.ops.context import Context
 from cortex.ops.facts import preferences
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
@@ -20,6 +22,9 @@ from cortex.ops.private import writing
 from cortex.ops.private.files import BothFiles
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.ops.facts.copying import MoveFact
 
 # A condition on a first revision `r`. A fact that came with an API key may be about anyone who has used the server.
 _IS_OWNERS = (
@@ -52,6 +57,19 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
     batch = await writing.store_batch(both, request)
     await _record_stored(both, batch.facts, is_asked=request.private)
     return batch
+
+
+async def move(both: BothFiles, request: MoveFact) -> StoredFact:
+    """Move a fact. A local shared one enters `user` in its own database, where its text already is, and then leaves."""
+    if (
+        both.shared_ctx is None
+        or not both.is_private_project(request.project)
+        or await both.resolve_private(request.id)
+    ):
+        return await writing.move(both, request)
+    fact = await both.shared(request)
+    await move_user_facts(both.shared_ctx, {fact.id: False})
+    return add_notes(fact, [PRIVATE_NOTE])
 
 
 async def _record_stored(both: BothFiles, facts: list[StoredFact], *, is_asked: bool) -> None:
