@@ -11,7 +11,7 @@ from tests.sign_in.people_tokens import PUBLIC_URL, issue_token, name_agent
 
 import cortex
 from cortex.errors import CortexError, Forbidden, NotFound
-from cortex.requests import NewFact
+from cortex.requests import EnablePrivate, NewFact
 from nodes import run_server
 
 PERSONAL = "The owner is allergic to Walnuts"
@@ -20,6 +20,8 @@ PERSONAL = "The owner is allergic to Walnuts"
 @pytest.fixture(scope="module")
 def node(tmp_path_factory):
     with run_server(tmp_path_factory.mktemp("people"), CORTEX_SERVE_PUBLIC_URL=PUBLIC_URL) as running:
+        with cortex.open(running.db, home=running.db.parent, embedder_kind="none") as owner:
+            owner.enable_private(share_user=True)  # not even then may a token use `user`
         yield running
 
 
@@ -27,9 +29,13 @@ def node(tmp_path_factory):
 def open_client(node):
     project = f"p{secrets.token_hex(4)}"
     with ExitStack() as stack:
-        yield lambda key, agent="claude-code@laptop": stack.enter_context(
-            cortex.open(node.url, key=key, project=project, agent=agent)
-        )
+
+        def open_sharing(key, agent="claude-code@laptop"):
+            client = stack.enter_context(cortex.open(node.url, key=key, project=project, agent=agent))
+            client.enable_private(share_user=True)
+            return client
+
+        yield open_sharing
 
 
 @pytest.fixture
@@ -237,6 +243,7 @@ def test_token_cannot_read_user(node, http, key_holder, path, body):
 
 
 def test_dashboard_hides_user_from_a_signed_in_admin(flow, provider):
+    flow.memory.call(EnablePrivate(share_user=True))
     flow.memory.store(PERSONAL, project="user")
     fact = flow.memory.store("The owner is allergic to cats")
     provider.account = "root"

@@ -185,7 +185,8 @@ class PrivateHandle:
         own = (self._app or await asyncio.to_thread(self._open)).context
         if ctx is None:
             return own
-        return replace(own, caller=ctx.caller, progress=ctx.progress, emit=ctx.emit, called=ctx.called, blame=ctx.blame)
+        own = replace(own, caller=ctx.caller, clock=ctx.clock, progress=ctx.progress, emit=ctx.emit)
+        return replace(own, called=ctx.called, blame=ctx.blame)
 
     async def keeps_user(self) -> bool:
         if not self.exists():

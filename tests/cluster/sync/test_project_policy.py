@@ -24,6 +24,7 @@ __all__ = ["laptop"]
 @pytest.fixture
 def server(sites: Sites) -> Site:
     site = sites("server").serve()
+    site.call(r.EnablePrivate(share_user=True))
     for project in ("acme/shop", "acme/pay", "other", "user"):
         site.store(f"A fact of {project}", project=project)
     return site
