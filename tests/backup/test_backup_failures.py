@@ -3,17 +3,22 @@
 import errno
 import shutil
 import subprocess
+import sys
 from contextlib import closing
 from pathlib import Path
 
 import apsw
 import pytest
+from tests.cli.argv import run
 from tests.promises.restoring import ask, list_texts, read_files, set_up_machine, store
 
 import cortex
 from cortex.backup import archive
 from cortex.base.progress import ignore_progress
 from cortex.base.system import files
+from cortex.errors import Invalid
+
+MEMORY_CAP_MB = 200
 
 
 @pytest.fixture(autouse=True)
@@ -63,11 +68,50 @@ def test_unusable_archives_change_nothing(home: Path) -> None:
         assert read_files(home) == before
 
 
-def test_passphrase_without_all_writes_no_plain_backup() -> None:
+@pytest.mark.parametrize("source", ["file", "setting"])
+def test_passphrase_encrypts_a_single_file(source: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    store("My dentist is Dr Okafor", "--private")
     Path("passphrase").write_text("olive")
+    if source == "file":
+        monkeypatch.delenv("CORTEX_BACKUP_PASSPHRASE")
 
-    assert "requires --all" in read_error("backup", "copy", "--passphrase-file", "passphrase", code=2)
+    assert run(["backup", "copy", *(["--passphrase-file", "passphrase"] if source == "file" else [])]).exit_code == 0
+
+    assert b"Okafor" not in Path("copy").read_bytes()
+    ask("restore", "copy", "--passphrase-file", "passphrase")
+
+
+def test_program_with_a_passphrase_gets_no_plain_backup() -> None:
+    with cortex.open() as memory, pytest.raises(Invalid, match="a passphrase is set"):
+        memory.backup("copy")
+
     assert not Path("copy").exists()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux limits mapped memory with RLIMIT_DATA")
+@pytest.mark.parametrize("target", ["backups/", "plain.db"])
+def test_backup_holds_a_private_database_twice_as_large_as_memory(
+    home: Path, target: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("CORTEX_BACKUP_PASSPHRASE")
+    store("My dentist is Dr Okafor", "--private")
+    private = next(home.rglob("cortex.db.private"))
+    with closing(apsw.Connection(str(private))) as padded:
+        padded.execute("PRAGMA auto_vacuum = NONE; VACUUM; CREATE TABLE padding (data)")
+        padded.executemany("INSERT INTO padding VALUES (zeroblob(1 << 20))", [()] * 2 * MEMORY_CAP_MB)
+        padded.execute("DROP TABLE padding")
+    assert private.stat().st_size >= 2 * MEMORY_CAP_MB << 20
+    Path("backups").mkdir()
+    Path("passphrase").write_text("olive")
+    options = ["--passphrase-file", "passphrase"] if target == "backups/" else []
+    capped = ["sh", "-c", f'ulimit -d {MEMORY_CAP_MB << 10} && exec "$@"', "sh", sys.executable, "-m", "cortex"]
+
+    subprocess.run([*capped, "backup", target, *options], check=True, timeout=300)
+
+    for file in private.parent.glob("cortex.db.private*"):
+        file.unlink()
+    ask("restore", target, *options)
+    assert "My dentist is Dr Okafor" in list_texts()
 
 
 def test_backup_of_a_missing_database_prunes_nothing(home: Path) -> None:

@@ -70,9 +70,8 @@ def test_a_backup_before_the_sweep_has_no_traces(pending_memory: SyncCortex, tmp
         backup.open_unnamed_copy(source, tmp_path) as copy,
     ):
         (tmp_path / "to-encrypt.db").write_bytes(copy.read())
-        (tmp_path / "packed.db").write_bytes(backup.serialize_without_traces(source))
 
-    for name in ("plain.db", "to-encrypt.db", "packed.db"):
+    for name in ("plain.db", "to-encrypt.db"):
         assert MARK.encode() not in (tmp_path / name).read_bytes()
         with closing(apsw.Connection(str(tmp_path / name))) as copied:
             backup.check_integrity(copied, name)

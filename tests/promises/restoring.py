@@ -41,7 +41,11 @@ def set_up_machine(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def ask(*words: str, code: int = 0) -> Any:
-    answer = run(["--json", *words])
+    """Run a command. `backup FILE` runs without the machine's passphrase, so that the file is a plain copy."""
+    with pytest.MonkeyPatch.context() as patch:
+        if words[0] == "backup" and "--all" not in words and not words[1].endswith("/"):
+            patch.delenv("CORTEX_BACKUP_PASSPHRASE", raising=False)
+        answer = run(["--json", *words])
     assert code == answer.exit_code, (answer.body, answer.stderr)
     return answer.body
 

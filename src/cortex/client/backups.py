@@ -21,6 +21,7 @@ from cortex.settings import Settings, kept_copies
 
 async def back_up(settings: Settings, request: Backup, on_node: Callable[[Backup], Awaitable[BackedUp]]) -> BackedUp:
     """Back up the server's database and the private one. Without an admin API key, back up only the latter."""
+    private_backups.refuse_plain_backup(settings)
     began_at = times.now()
     target = Path(request.target)
     try:

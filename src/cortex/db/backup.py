@@ -94,18 +94,6 @@ def open_unnamed_copy(source: Tx, folder: Path, extend: Callable[[Tx], None] | N
         yield file
 
 
-def serialize_without_traces(source: Tx) -> bytes:
-    """Return the bytes of a database, without the traces that await its sweep."""
-    data = source.serialize("main")
-    if not _awaits_sweep(source):
-        return data
-    end = _JOURNAL_MODE_OFFSET + len(_ROLLBACK_JOURNAL)
-    with closing(apsw.Connection(":memory:")) as copy:
-        copy.deserialize("main", data[:_JOURNAL_MODE_OFFSET] + _ROLLBACK_JOURNAL + data[end:])
-        remove_traces(copy)
-        return data[:end] + copy.serialize("main")[end:]
-
-
 def _awaits_sweep(tx: Tx) -> bool:
     return tx.table_exists("main", "fact") and bool(query_value(tx, f"SELECT 1 FROM fact WHERE {UNSCRUBBED} LIMIT 1"))
 

@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import BinaryIO, cast
 
 import click
-from msgspec import Struct
 
 from cortex.base.system.files import is_folder_path, is_url, refuse_existing
 from cortex.cli import terminal
@@ -26,7 +25,8 @@ from cortex.ops.operation import Cli, Operation
 from cortex.settings import Settings
 
 _ABOUT = (
-    "Back up the database, even while it is in use. With --all, the backup is encrypted and includes keys and settings."
+    "Back up the database, even while it is in use. With a passphrase or --all, the backup is encrypted and "
+    "includes keys and settings."
 )
 _ABOUT_TARGET = (
     "A new file, a folder or s3://BUCKET/PREFIX/. A folder or prefix receives the next numbered backup and implies "
@@ -70,8 +70,15 @@ class BackupCommand(OperationCommand):
         if keep is not None and not is_folder_path(target):
             raise Invalid("--keep needs a folder or prefix", "end the target with /")
         if not is_url(target) and not is_folder_path(target):
-            if not with_keys:
-                return print_result(self._copy_database(settings, target, passphrase_file), as_json=global_options.json)
+            has_passphrase = passphrase_file is not None or settings.backup_passphrase is not None
+            if not with_keys and not has_passphrase:
+                request = decode(self.operation, {"target": target})
+                return print_result(call_operation(settings, request), as_json=global_options.json)
+            if not with_keys and settings.url is not None:
+                raise Invalid(
+                    "cannot encrypt the server's database from here, and a passphrase is set",
+                    "back it up on the server, or pass --all for this machine's private facts and keys",
+                )
             refuse_existing(Path(target))
         if not (settings.private_db.exists() or private_record.find_loss(settings)):
             require_file(loaded)
@@ -81,16 +88,6 @@ class BackupCommand(OperationCommand):
         with show_progress() as progress:
             result = back_up_all(settings, target, passphrase, progress)
         return print_result(result, as_json=global_options.json)
-
-    def _copy_database(self, settings: Settings, target: str, passphrase_file: BinaryIO | None) -> Struct:
-        if passphrase_file is not None:
-            raise Invalid(
-                "--passphrase-file requires --all when the target is a file", "pass --all to encrypt the backup"
-            )
-        result: Struct = call_operation(settings, decode(self.operation, {"target": target}))
-        if settings.backup_passphrase is not None:
-            terminal.note(["warning: this backup is not encrypted; pass --all to encrypt it"])
-        return result
 
 
 def _print_listing(settings: Settings, target: str, *, as_json: bool) -> int:

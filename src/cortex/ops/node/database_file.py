@@ -357,9 +357,11 @@ async def make_backup(ctx: Context, request: Backup) -> BackedUp:
 
 
 def _write_backup(tx: Tx, target: Path, ctx: Context) -> BackedUp:
-    from cortex.ops.node.private_backups import pack_personal_files
+    from cortex.ops.node.private_backups import pack_personal_files, refuse_plain_backup
     from cortex.settings import kept_copies  # imported late to keep `status` fast
 
+    if ctx.caller.grant.key is None:  # The passphrase of a server is not that of its callers.
+        refuse_plain_backup(ctx.settings)
     began_at = times.now()
     errors: list[str] = []
     private_error = None

@@ -13,7 +13,7 @@ from cortex.base.system import files
 from cortex.db import backup
 from cortex.db.connect import Tx, connect, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
-from cortex.errors import Corrupt, CortexError
+from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.memory.projects import private_record
 from cortex.settings import Settings, state_files
 
@@ -21,6 +21,14 @@ PRIVATE_ONLY_NOTE = "only your private facts are in this backup; the shared fact
 
 _PART_BYTES = 1 << 20
 _CONTAINER_ID = 0x43747850  # "CtxP"
+
+
+def refuse_plain_backup(settings: Settings) -> None:
+    if settings.backup_passphrase is not None:
+        raise Invalid(
+            "cannot write an unencrypted backup, because a passphrase is set",
+            "run `cortex backup --all` on the machine that has the database, or unset CORTEX_BACKUP_PASSPHRASE",
+        )
 
 
 def pack_personal_files(settings: Settings, target: Tx) -> str | None:
@@ -38,22 +46,27 @@ def pack_personal_files(settings: Settings, target: Tx) -> str | None:
 
 def _pack_private_file(path: Path, target: Tx, busy_timeout_ms: int) -> str | None:
     """Add the private database at `path`, if any, to the backup `target`. Return an error message if that fails."""
-    if not path.exists():
-        return None
     try:
-        with closing(connect_reader(path, busy_timeout_ms=busy_timeout_ms)) as source:
-            source.execute("BEGIN")
-            backup.check_integrity(source, str(path))
-            data = backup.serialize_without_traces(source)
+        if files.stat_or_none(path) is not None:
+            with closing(connect_reader(path, busy_timeout_ms=busy_timeout_ms)) as source:
+                _stream_database(source, target)
     except (apsw.Error, CortexError) as error:
+        target.execute("DROP TABLE IF EXISTS packed_private_file")
         cause = error if isinstance(error, CortexError) else translate(error, str(path))
         return f"the private database was left out: {cause.message}"
-    if not data:  # empty: another process is creating it
-        return None
-    target.execute(backup.PACKED_PRIVATE_FILE)
-    parts = ((data[start : start + _PART_BYTES],) for start in range(0, len(data), _PART_BYTES))
-    target.executemany("INSERT INTO packed_private_file VALUES (?)", parts)
     return None
+
+
+def _stream_database(source: Tx, target: Tx) -> None:
+    source.execute("BEGIN")
+    backup.check_integrity(source, source.filename)
+    if not query_value(source, "PRAGMA page_count"):  # another process is creating it
+        return
+    # The database's own disk may be full, which is a reason for a backup.
+    with backup.open_unnamed_copy(source, Path(target.filename).parent) as copy:
+        target.execute(backup.PACKED_PRIVATE_FILE)
+        while part := copy.read(_PART_BYTES):
+            target.execute("INSERT INTO packed_private_file VALUES (?)", (part,))
 
 
 def add_to_node_backup(settings: Settings, target: Path) -> str | None:
