@@ -34,6 +34,47 @@ def work_path(repository):
     return path
 
 
+def record_leak(repository):
+    """Save a token in a source file, and revert it."""
+    for text in ('TOKEN = "Hunter2-leaked"\n', "TOKEN = read_token()\n"):
+        repository.write({"pay.py": text})
+        assert repository.run_cli("vfs", "history", "pay.py").returncode == 0
+
+
+def has_leak(repository):
+    folder = repository.home.settings.code_folder
+    with closing(work_file.open_work_file(next(folder.glob("*/work.db")))) as db:
+        return any(b"leaked" in work_file.read_content(db, blob) for blob in work_file.list_contents(db))
+
+
+@pytest.mark.parametrize("selection", ["forget --containing hunter2 --all-projects", "project delete {project}"])
+def test_forget_previews_and_erases_file_versions(repository, selection):
+    assert repository.run_cli("init").returncode == 0
+    record_leak(repository)
+    (workspace,) = json.loads(repository.run_cli("workspace", "list", "--json").stdout)["workspaces"]
+    selection = selection.format(project=workspace["project"])
+
+    preview = repository.run_cli(*selection.split())
+    assert preview.returncode == 1
+    assert "shop: pay.py" in preview.stdout
+    assert has_leak(repository)
+
+    assert repository.run_cli(*selection.split(), "--yes").returncode == 0
+    assert not has_leak(repository)
+
+
+@pytest.mark.parametrize(
+    "selection", ["--containing hunter2 --tag old", "--containing hunter2 --project other", "--all"]
+)
+def test_forget_of_other_facts_keeps_file_versions(repository, selection):
+    assert repository.run_cli("init").returncode == 0
+    record_leak(repository)
+
+    assert repository.run_cli("forget", *selection.split(), "--yes").returncode == 0
+
+    assert has_leak(repository)
+
+
 def keep(path, content):
     with closing(work_file.open_work_file(path)) as db:
         work_file.keep_content(db, hash_blob(content, "sha1"), content)

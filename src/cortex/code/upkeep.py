@@ -1,5 +1,6 @@
-"""The workspaces in `status`, `doctor`, `backup`, `learn`, `project rename` and `project delete`."""
+"""The workspaces in `status`, `doctor`, `backup`, `learn`, `forget`, `project rename` and `project delete`."""
 
+from contextlib import closing
 from pathlib import Path
 
 from cortex.base.plurals import format_count
@@ -34,6 +35,17 @@ def measure_workspaces(settings: Settings) -> list[code_files.WorkspaceFigures]:
 def list_workspace_names(settings: Settings, project: str) -> list[str]:
     workspaces = registry.list_workspaces(settings.code_folder, for_change=True).workspaces
     return [record.name for record in workspaces if record.project == project]
+
+
+@code_files.FORGET_VERSIONS.fill
+def forget_versions(settings: Settings, project: str | None, containing: str | None, erases: bool) -> list[str]:
+    from cortex.code.jobs import JobCaller  # only an erasure needs the worker
+    from cortex.code.vfs.jobs import ForgetText
+    from cortex.code.worker.client import CodeClient
+
+    job = ForgetText(project=project, containing=containing, dry_run=not erases)
+    with closing(CodeClient(settings, may_start=False)) as client:
+        return client.run(job, JobCaller(actor="cortex", project=project or "")).paths
 
 
 @code_files.CHECK_WORKSPACES.fill

@@ -1,19 +1,48 @@
 """The pipeline's last step for an erasure, which reaches all stores itself instead of being routed."""
 
+import asyncio
 from typing import cast
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from cortex.base.request_base import Request
-from cortex.errors import Corrupt, Internal, Invalid
+from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.ops.calls import Backend
 from cortex.ops.erasure.operations import erase
-from cortex.ops.erasure.requests import ErasureRequest
+from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts, ForgottenFacts
 from cortex.ops.erasure.stores import open_client_stores
 from cortex.ops.facts.write import ForgetFact
+from cortex.ops.node_state.code_files import FORGET_VERSIONS, count_workspaces
 
 
 async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:
+    """Erase facts, and then the file versions on this machine that have the same text or project."""
+    if isinstance(request, ForgetFact) or not _selects_versions(request) or not count_workspaces(backend.settings):
+        return await _erase_facts(backend, request)
+    selector = request.to_selector()
+    missing = None
+    try:
+        result = cast("ForgottenFacts", await _erase_facts(backend, request))
+    except NotFound as error:  # a project may have only code
+        missing = error
+        result = ForgottenFacts(state="scrubbed" if request.yes else "preview", facts=0, digest="")
+    project = None if selector.all_projects else selector.project or backend.caller.project
+    forget = FORGET_VERSIONS.require("erase file versions")
+    files = await asyncio.to_thread(forget, backend.settings, project, selector.containing, request.yes)
+    if missing and not files:
+        raise missing
+    return structs.replace(result, file_versions=files)
+
+
+def _selects_versions(request: BulkErasure) -> bool:
+    """Check for a project or a text. Any other filter, such as a tag or a date, can select only facts."""
+    if not isinstance(request, ForgetFacts):
+        return isinstance(request, DeleteProject)
+    labels = (request.tags, request.source, request.types, request.thread, request.meta, request.agent)
+    return bool(request.containing) and not any((*labels, request.since, request.until))
+
+
+async def _erase_facts(backend: Backend, request: ErasureRequest) -> Struct:
     if not isinstance(request, ForgetFact) and (loss := backend.find_loss()):
         from cortex.dispatch import missing_private  # a database is rarely lost
 

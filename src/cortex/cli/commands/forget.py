@@ -23,7 +23,7 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, NotFound
 from cortex.memory.sessions import kept_sessions, turns
-from cortex.ops.erasure.requests import ForgetFacts
+from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.facts.retract_many import RetractFacts
 from cortex.ops.facts.selection import FactSelector
@@ -215,17 +215,20 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
         terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])
     if data.get("thread") and not (result.facts or options.json):
         terminal.note(["--thread must match exactly; `cortex show ID` prints the thread of a turn"])
-    if request.yes or not result.facts:
+    files = result.file_versions if isinstance(result, ForgottenFacts) else []
+    if request.yes or not (result.facts or files):
         return code
     removal = _choose_removal(operation)
     count = format_count(result.facts, "fact")
+    if files:
+        count += f" and the versions of {format_count(len(files), 'file')}"
     if not can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])
         return exit_codes.REFUSED
     if not _confirm(removal, count):
         return exit_codes.REFUSED
-    confirmed = structs.replace(request, yes=True, if_digest=result.digest)
+    confirmed = structs.replace(request, yes=True, if_digest=result.digest or None)
     return print_result(call_operation(settings, confirmed), as_json=False)
 
 

@@ -98,6 +98,9 @@ def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> 
         yield f"{format_count(result.facts, 'fact')} retracted"
     elif isinstance(result, ForgottenFacts) and result.state != "preview":
         yield f"{format_count(result.facts, 'fact')} forgotten ({result.state})"
+    if isinstance(result, ForgottenFacts) and result.file_versions:
+        yield f"file versions {'to erase' if result.state == 'preview' else 'erased'} (the files on disk stay):"
+        yield from (f"  {one_line(name)}" for name in result.file_versions)
     if result.note:
         yield one_line(result.note)
 

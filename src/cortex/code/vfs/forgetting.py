@@ -10,7 +10,9 @@ from cortex.code.storage import transaction
 from cortex.code.versions import rows
 from cortex.code.vfs import jobs, results
 from cortex.code.vfs.opening import VersionedTree, open_versions
+from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.workspace import Workspace
+from cortex.db.connect import Tx
 from cortex.errors import Invalid, NotFound
 from cortex.git.paths import is_at_or_below
 
@@ -35,6 +37,32 @@ def forget_versions(ctx: JobContext, job: jobs.ForgetVersions) -> results.Forgot
             ctx.discard(workspace.searcher_key)
             erase_contents(workspace, stored)
         return results.ForgottenVersions(contents=len(stored), paths=chosen, remaining=remaining, dry_run=job.dry_run)
+
+
+def forget_text(ctx: JobContext, job: jobs.ForgetText) -> results.ForgottenVersions:
+    """Erase versions for `cortex forget` and `project delete`. A workspace's folder need not exist any more."""
+    text = (job.containing or "").casefold()
+    contents = 0
+    paths: list[str] = []
+    for record in registry.list_workspaces(ctx.settings.folder, for_change=True).workspaces:
+        if job.project not in (None, record.project):
+            continue
+        with access.use_workspace(ctx, record) as workspace:
+            db = workspace.work_db
+            blobs = {blob for blob in work_file.list_contents(db) if not text or text in _read_folded(db, blob)}
+            if not blobs:
+                continue
+            contents += len(blobs)
+            names = {path for blob, path in db.execute("SELECT DISTINCT oid, path FROM version") if blob in blobs}
+            paths += [f"{record.name}: {name}" for name in sorted(names) or ["stored trees"]]
+            if not job.dry_run:
+                ctx.discard(workspace.searcher_key)
+                erase_contents(workspace, blobs)
+    return results.ForgottenVersions(contents=contents, paths=paths, remaining=[], dry_run=job.dry_run)
+
+
+def _read_folded(db: Tx, blob: str) -> str:
+    return (work_file.read_content(db, blob) or b"").decode(errors="replace").casefold()
 
 
 def erase_contents(workspace: Workspace, blobs: set[str]) -> None:

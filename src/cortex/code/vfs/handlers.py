@@ -20,6 +20,7 @@ HANDLERS = (
     copies.import_source,
     copies.drop_tree,
     forgetting.forget_versions,
+    forgetting.forget_text,
     status.show_status,
     status.watch_workspace,
 )

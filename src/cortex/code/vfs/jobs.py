@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar
 
 from msgspec import Meta, Struct
 
-from cortex.code.jobs import TreeJob, WorkspaceJob
+from cortex.code.jobs import Job, TreeJob, WorkspaceJob
 from cortex.code.vfs import results
 from cortex.errors import Invalid
 
@@ -237,6 +237,16 @@ class ForgetVersions(TreeJob[results.ForgottenVersions], frozen=True, kw_only=Tr
     def check(self) -> None:
         if self.path is None and self.containing is None:
             raise Invalid("nothing to forget was specified", "pass a path, or a text with --containing")
+
+
+class ForgetText(Job[results.ForgottenVersions], frozen=True, kw_only=True):
+    """Erase the versions that contain a text in any case, or all, in one project's workspaces or in every one."""
+
+    writes: ClassVar[bool] = True
+
+    project: str | None
+    containing: str | None
+    dry_run: bool
 
 
 class ShowVersionsStatus(WorkspaceJob[results.VersionsStatus], frozen=True, kw_only=True):

@@ -98,7 +98,7 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
     selector = request.to_selector()
     erasure = Erasure(stores, follows_moves=selector.names_statements)
     outcome = erasure.outcome
-    if selector.whole_project and stores.local:
+    if (selector.whole_project or selector.containing) and not stores.is_owner:  # only the owner erases file versions
         ctx = stores.local[0].ctx
         project = check_name(selector.project or ctx.caller.project)
         outcome.workspaces = await asyncio.to_thread(list_workspace_names, ctx.settings, project)

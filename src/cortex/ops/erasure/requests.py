@@ -35,6 +35,7 @@ class ForgottenFacts(Result, frozen=True, kw_only=True):
     servers_left: ServersLeft = []
     unscrubbed: Unscrubbed = 0
     messages: HiddenMessages = []
+    file_versions: Annotated[list[str], Meta(description="Files whose recorded versions are selected too.")] = []
 
     @property
     def exit_code(self) -> int:

@@ -28,6 +28,8 @@ MOVE_WORKSPACES = PartSlot[Callable[[Path, str, str], None]]("workspaces")
 CHECK_WORKSPACES = PartSlot[Callable[[Settings, Progress], str]]("workspaces")
 PACK_WORKSPACES = PartSlot[Callable[[Path, Tx], list[str]]]("workspaces")
 LIST_SESSION_PARENTS = PartSlot[Callable[[Path], list[tuple[Path, Path]]]]("workspaces")
+# Takes a project (None for all), a text (None for any) and whether to erase. Returns the files that had such versions.
+FORGET_VERSIONS = PartSlot[Callable[[Settings, str | None, str | None, bool], list[str]]]("workspaces")
 
 
 def count_workspaces(settings: Settings) -> int:
