@@ -78,7 +78,7 @@ def test_proxy_continues_alone_when_the_server_stops(tmp_path: Path, number: int
         assert client.close() == 0
 
 
-def test_proxy_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
+def test_client_reconnects_to_a_restarted_server(tmp_path: Path) -> None:
     (tmp_path / "client").mkdir()
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = str(free.getsockname()[1])
@@ -123,12 +123,10 @@ def restart_node(node: Node, port: str) -> Iterator[None]:
 
 
 def test_missing_certificate_file_is_reported(tmp_path: Path) -> None:
-    command = [sys.executable, "-m", "cortex", "mcp", "start", "--url", "https://127.0.0.1:1"]
-    given = environment(tmp_path, CORTEX_KEY="ctx_unused", CORTEX_URL_CA=str(tmp_path / "nothing.pem"))
-    done = forked.run(command, input=b"{}\n", capture_output=True, env=given, timeout=60, check=False)
+    named = {"CORTEX_URL": "https://127.0.0.1:1", "CORTEX_KEY": "ctx_unused"}
 
-    assert done.returncode == 3
-    assert b"cannot load certificates" in done.stderr
+    with connect_client(tmp_path, **named, CORTEX_URL_CA=str(tmp_path / "nothing.pem")) as client:
+        assert "cannot load certificates" in client.text("cortex_search", {"query": "tea"})
 
 
 def test_api_key_for_a_local_server_bypasses_http_proxies(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cortex.base import rule_scopes
 from cortex.base.quoting import blank_hidden, flatten
-from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive import credentials, personal, private_tags
 from cortex.base.sensitive.match import Match
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.errors import NotFound, TooLarge, Unavailable
@@ -138,6 +138,7 @@ class BranchFiles:
         return None
 
     def _remove_sensitive(self, text: str) -> str:
+        text = _redact_keeping_lines(text, private_tags.find(text))
         text = _redact_keeping_lines(text, credentials.find(text))
         for secret in sorted(self._secrets, key=len, reverse=True):
             text = text.replace(secret, f"[{self._secrets[secret]} removed]" + "\n" * secret.count("\n"))

@@ -38,6 +38,7 @@ from cortex.importers.sources.collect import SourceFile
 from cortex.ingest import renames
 from cortex.memory.projects import private_record, project_aliases
 from cortex.ops import file_fields
+from cortex.ops.calls import add_notes
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
@@ -71,6 +72,7 @@ CLIENT_QUIET_SECONDS = 1
 CLIENT_RENAMES_SECONDS = 60
 
 
+_MASKED_QUERY = "A secret or <private> text in the query was not sent to the server, so it was not searched for."
 _CHECK_SERVER = "check that the server is running and that the URL is correct"
 _CHECK_EFFECT = "check whether the request took effect before retrying"
 
@@ -299,7 +301,7 @@ class Client:
             report_target(self._settings, operation)
         if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
-        http_call = http.to_http(operation, request)
+        http_call = http.to_http(operation, request, self._project, is_program=self._face == "python")
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
             if self._sign_in is not None:
                 # Refresh first. A server that rejects an upload may close the connection before we read the reason.
@@ -318,6 +320,8 @@ class Client:
         result = cast(
             "R", _localize_verifier_path(responses.decode_result(status, body, operation.response, self._host))
         )
+        if request.query_field and http_call.fields.get(request.query_field) != getattr(request, request.query_field):
+            result = add_notes(result, [_MASKED_QUERY])
         return result if self._witness is None else await self._witness.observe(request, result)
 
     async def _wait_for_response(

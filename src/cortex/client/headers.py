@@ -7,8 +7,8 @@ from urllib.parse import quote
 from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, FORMER_PROJECTS, HEADS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
-from cortex.settings import Settings, known_folders
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
+from cortex.settings import Settings
 
 if TYPE_CHECKING:
     from cortex.client.sign_in import SavedSignIn
@@ -60,12 +60,6 @@ def build_folder_header(folder: Path | None) -> dict[str, str]:
 
 def build_subfolder_header(subfolder: str) -> dict[str, str]:
     return {SUBFOLDER: quote(subfolder)} if subfolder else {}
-
-
-def build_former_projects_header(settings: Settings, folder: Path) -> dict[str, str]:
-    """Return the header with a folder's former project names, if any. A remote server cannot inspect the folder."""
-    entry = known_folders.record_folder(settings, folder)
-    return {FORMER_PROJECTS: ",".join(quote(name, safe="") for name in entry.former)} if entry and entry.former else {}
 
 
 def make_missing_key_error(node: str) -> Unauthenticated:

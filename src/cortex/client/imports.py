@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -14,10 +15,12 @@ from cortex.base.batches import split_batches
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
-from cortex.errors import Invalid
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
+from cortex.client.screened_uploads import screen_file
+from cortex.errors import CortexError, Invalid
 from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.imports.documents import EndDocuments, list_all
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport
+from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
 from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.memory.projects import private_record
@@ -31,28 +34,35 @@ Ask = Callable[..., Awaitable[Any]]
 
 
 async def import_into_node(
-    ask: Ask, request: ImportFiles, project: str, progress: Progress, settings: Settings | None = None
+    ask: Ask, request: ImportFiles, project: str, progress: Progress, settings: Settings | None, call: Ask
 ) -> ImportReport:
     """Run an import with `ask`, which sends one request. `project` is the client's current project.
 
     With `settings`, files are first checked for unconnected projects, and for text that was privately forgotten.
+    `call` runs a request through the pipeline, which takes private files to the private database.
     """
     if request.private:
         raise Invalid("cannot upload private files to a server", "import them with `cortex import --private`")
-    if request.user_prefix is not None and settings is not None and settings.is_connection:
-        raise Invalid(
-            "cannot import an application's users in a connected project: their memories stay on this machine",
-            "import them in a folder that is not connected, or pass the application's --db or --url",
-        )
+    if request.user_prefix is not None:
+        _refuse_users_if_connected(settings)
     build_naming = partial(build_folder_naming, settings) if settings else document_naming.build_naming_context
     naming = await asyncio.to_thread(build_naming, get_current_folder(), request.project or project, shared=True)
     if settings is not None:
         refuse_other_repositories(settings, request, naming)
     await refuse_second_names(ask, request, naming)
     node = _NodeTarget(ask, request, progress, request.project or project, settings)
-    report = await run_import(request, node, naming, {})
+    is_for_owner = settings is not None and not is_user_project(naming.project)
+    report = await run_import(request, node, naming, {}, call if is_for_owner else None)
     last = node.last_report or report
     return structs.replace(report, project=last.project, pending=last.pending)
+
+
+def _refuse_users_if_connected(settings: Settings | None) -> None:
+    if settings is not None and settings.is_connection:
+        raise Invalid(
+            "cannot import an application's users in a connected project: their memories stay on this machine",
+            "import them in a folder that is not connected, or pass the application's --db or --url",
+        )
 
 
 class _NodeTarget:
@@ -68,8 +78,17 @@ class _NodeTarget:
         self.last_report: ImportReport | None = None
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
+        if any(source.has_users for source in sources):
+            _refuse_users_if_connected(self._settings)
         refused = await self._refuse_files(self._settings, sources) if self._settings else {}
-        uploaded = iter(await self._upload([source for source in sources if source.path not in refused]))
+        copies = []
+        with ExitStack() as stack:
+            for source in (source for source in sources if source.path not in refused):
+                try:
+                    copies.append(await asyncio.to_thread(screen_file, source, self._request, self._project, stack))
+                except (CortexError, OSError) as error:
+                    refused[source.path] = report_unread(source.shown, source.format or "", error=str(error))
+            uploaded = iter(await self._upload(copies))
         return [refused.get(source.path) or next(uploaded) for source in sources]
 
     async def _refuse_files(self, settings: Settings, sources: Sequence[SourceFile]) -> dict[str, FileImported]:
@@ -100,6 +119,8 @@ class _NodeTarget:
             file_progress(len(reports), len(sources), "files")
             paths = [source.shown for source in group]
             request = structs.replace(self._request, paths=paths, format=group[0].format, name=None)
+            if group[0].has_users:  # the other users' files may be in another batch
+                request = structs.replace(request, user_prefix=request.user_prefix or DEFAULT_PREFIX)
             self.last_report = report = await self._send(request, group, byte_progress)
             reports += report.files
             file_progress(len(reports), len(sources), "files")
@@ -143,7 +164,7 @@ class _NodeTarget:
 
 
 def _group_sources(sources: Sequence[SourceFile]) -> Iterator[list[SourceFile]]:
-    for _, same_format in groupby(sources, lambda source: source.format):
+    for _, same_format in groupby(sources, lambda source: (source.format, source.has_users)):
         yield from split_batches(
             same_format, _measure_upload, items_max=CLIENT_IMPORT_FILES, bytes_max=limits.UPLOAD_BATCH_BYTES
         )

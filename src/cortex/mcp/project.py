@@ -28,11 +28,10 @@ class ProjectResolver:
     """A resolver that finds the project at the first call and caches it until the roots change.
 
     `folder` is the client's working directory if it has no roots. If that is unknown too, `otherwise` is the project.
-    Roots are used only if the client is `here`, on this machine. `former` is the header in which a remote client lists
-    its former project names.
+    Roots are used only if the client is `here`, on this machine.
     """
 
-    def __init__(self, folder: Path | None, otherwise: str = "", *, here: bool = True, former: str = "") -> None:
+    def __init__(self, folder: Path | None, otherwise: str = "", *, here: bool = True) -> None:
         self._folder = folder
         self._default_project = otherwise
         self._is_local = here
@@ -43,7 +42,7 @@ class ProjectResolver:
         self._last_root: tuple[Path | None, str] | None = None
         # The folder from which each project was detected, most recent last.
         self._folders: dict[str, Path] = {}
-        self.tracker = ProjectTracker(former)
+        self.tracker = ProjectTracker()
         # True if a network client names its project in a header or in the URL.
         self.is_project_named = False
         # True if the session lasts for one request, so the server cannot send requests to the client.

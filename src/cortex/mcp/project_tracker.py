@@ -5,7 +5,6 @@ import logging
 import os
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import unquote
 
 from msgspec import structs
 
@@ -21,10 +20,9 @@ logger = logging.getLogger("cortex.mcp.project")
 
 
 class ProjectTracker:
-    """A tracker of one client's project. `former_header` lists the former project names of a remote client."""
+    """A tracker of one client's project."""
 
-    def __init__(self, former_header: str = "") -> None:
-        self._former = [unquote(name) for name in former_header.split(",")[: known_folders.FORMER_NAMES_MAX] if name]
+    def __init__(self) -> None:
         self._lock = asyncio.Lock()
         self._folder: Path | None = None
         self._git_config = ""
@@ -35,7 +33,7 @@ class ProjectTracker:
 
     async def place_caller(self, app: App, caller: Caller, folder: Path | None) -> Caller:
         """Return the caller with its project resolved. Pass `folder` only if the project was detected from it."""
-        if folder is None and not self._former:
+        if folder is None:
             return caller
         async with self._lock:
             if self._state != self._read_state(caller, folder):
@@ -49,23 +47,20 @@ class ProjectTracker:
         self._notice = None
         return notice
 
-    def _read_state(self, caller: Caller, folder: Path | None) -> object:
+    def _read_state(self, caller: Caller, folder: Path) -> object:
         """Return a value that changes if a git remote changes or the folder disappears. It runs for every call."""
         try:
             config = os.stat(self._git_config)  # noqa: PTH116
         except OSError, ValueError:
-            return caller.project, folder, folder is not None and os.path.lexists(folder)
+            return caller.project, folder, os.path.lexists(folder)
         return caller.project, folder, config.st_ino, config.st_mtime_ns, config.st_size
 
-    async def _update(self, app: App, caller: Caller, folder: Path | None) -> None:
-        checkout = None if folder is None else await asyncio.to_thread(known_folders.find_checkout, folder)
+    async def _update(self, app: App, caller: Caller, folder: Path) -> None:
+        checkout = await asyncio.to_thread(known_folders.find_checkout, folder)
         self._git_config = "" if checkout is None else str((checkout.git_dir or checkout.root / ".git") / "config")
         state = self._read_state(caller, folder)
         read = app.context.database.read
-        if folder is None:
-            former_with_facts = await read(lambda tx: projects.keep_with_facts(tx, self._former))
-            location = ProjectLocation(caller.project, elsewhere=former_with_facts)
-        elif await asyncio.to_thread(os.path.lexists, folder):
+        if await asyncio.to_thread(os.path.lexists, folder):
             location = await _follow_folder(app, caller, folder)
         else:
             # The folder was moved. Its project is renamed when it is first used in its new location.

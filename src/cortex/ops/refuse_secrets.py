@@ -66,6 +66,8 @@ def check_secrets(
         if matches := personal.find(text):
             findings += [f"{name}: {_describe_match(text, one)}" for one in matches]
     if not allow_secret:
+        if "content" in names and "<" in new.content and not ctx.settings.is_private_file:
+            _check_private_tags(new, locate)
         check_identifier("project's name", new.project, _SECRET_HINT)
         _check_actor(ctx.caller.actor)
     if findings and ctx.settings.store_personal == "refuse":
@@ -82,6 +84,15 @@ def _check_field(new: RevisionContent, name: str, text: str, locate: Locate) -> 
     in_application = fact_secrets.is_application_data(new.project, new.type, new.thread)
     secrets = fact_secrets.find_secrets(name, text, in_application=in_application)
     _refuse_matches(name, text, secrets, _SECRET_HINT, locate)
+
+
+def _check_private_tags(new: RevisionContent, locate: Locate) -> None:
+    from cortex.base.sensitive import private_tags  # imported late: few texts have a tag
+    from cortex.memory.facts import fact_secrets
+
+    if not fact_secrets.is_application_data(new.project, new.type, new.thread):
+        hint = f"leave it out, or store the fact with `private`{TO_ALLOW}"
+        _refuse_matches("content", new.content, private_tags.find(new.content), hint, locate)
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:

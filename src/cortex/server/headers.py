@@ -17,8 +17,6 @@ USER_VIEW_PREFIX = "-user-view-needs-a-newer-server."
 FOLDER = "cortex-folder"
 # The client's folder within its repository, percent-encoded. It selects the rules of a briefing.
 SUBFOLDER = "cortex-subfolder"
-# The former project names of the client's folder, percent-encoded and comma-separated.
-FORMER_PROJECTS = "cortex-former-projects"
 # Sent by an MCP server that calls over REST. It marks the caller as a model, regardless of its API key.
 FOR_MODEL = "cortex-for-model"
 # A hook's client and, after a space, its session as `cortex activity` names it. They label the record of sent facts.

@@ -10,6 +10,9 @@ from cortex.base.sensitive.lazy_pattern import compile_lazily
 # If a text still shows new secrets after this many scans, everything from its first secret on counts as one.
 _SCANS_MAX = 16
 _NOTE = compile_lazily(r"\[[\w .-]{1,40} removed\]")
+# Stands for a secret in text for a server. It is valid in any syntax, and counts as a secret of the kind that it names.
+_WITHHELD = "cortexWithheld"
+_MARKER = compile_lazily(rf"{_WITHHELD}_([\w.-]{{1,40}}?)_end")
 
 
 class Match(NamedTuple):
@@ -36,12 +39,16 @@ def remove_overlaps(matches: list[Match]) -> tuple[Match, ...]:
 
 def find_exhaustively(text: str, find: Callable[[str], Sequence[Match]]) -> tuple[Match, ...]:
     """Return the matches of `find`, and those that show only once their neighbours are redacted."""
-    matches = remove_overlaps(list(find(text)))
+    matches = remove_overlaps([*_find_markers(text), *find(text)] if _WITHHELD in text else list(find(text)))
     for _ in range(_SCANS_MAX):
         if not matches or not (later := find(redact(text, matches))):
             return matches
         matches = remove_overlaps([*matches, *_locate_in_original(later, matches)])
     return (matches[0]._replace(end=len(text)),)
+
+
+def _find_markers(text: str) -> Iterator[Match]:
+    return (Match(marker[1].replace("_", " "), *marker.span()) for marker in _MARKER().finditer(text))
 
 
 def _locate_in_original(later: Sequence[Match], redacted: tuple[Match, ...]) -> Iterator[Match]:
@@ -65,10 +72,27 @@ def describe_place(text: str, match: Match) -> str:
 
 def redact(text: str, matches: tuple[Match, ...]) -> str:
     """Replace each match with a note that names its kind."""
+    return _replace(text, matches, _write_note)
+
+
+def withhold(text: str, matches: tuple[Match, ...]) -> str:
+    """Replace each match with a marker, and keep the numbers of the lines."""
+
+    def write_marker(match: Match) -> str:
+        return f"{_WITHHELD}_{match.kind.replace(' ', '_')}_end" + "\n" * text.count("\n", match.start, match.end)
+
+    return _replace(text, matches, write_marker)
+
+
+def is_withheld(secret: str) -> bool:
+    return _WITHHELD in secret
+
+
+def _replace(text: str, matches: tuple[Match, ...], write: Callable[[Match], str]) -> str:
     parts = []
     done = 0
     for match in matches:
-        parts += [text[done : match.start], _write_note(match)]
+        parts += [text[done : match.start], write(match)]
         done = match.end
     return "".join([*parts, text[done:]])
 

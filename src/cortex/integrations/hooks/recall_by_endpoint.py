@@ -3,11 +3,9 @@
 import math
 import time
 
-from cortex.base import limits
+from cortex.base import limits, outgoing
 from cortex.base.providers.causes import ProviderError
 from cortex.base.providers.retries import NO_RETRIES
-from cortex.base.sensitive import credentials
-from cortex.base.sensitive.match import redact
 from cortex.base.system.invocation import require_own_process
 from cortex.errors import CortexError, Unavailable
 from cortex.integrations.hooks import events, hanging_servers
@@ -39,7 +37,7 @@ def select_facts(files: HookFiles, query: HookQuery) -> HookFacts | None:
     if not (has_vectors and hanging_servers.claim_attempt(settings, url)):
         return None
     prompt = query.prompt or ""
-    subject = terms.extract_request(redact(prompt, credentials.find(prompt)))
+    subject = terms.extract_request(outgoing.screen(prompt, "search"))
     if not subject:
         return None
     sent_at = time.monotonic()

@@ -8,7 +8,7 @@ import time
 import msgspec
 from msgspec import structs
 
-from cortex.base import limits, urls
+from cortex.base import limits, outgoing, urls
 from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.base.system import http_post
 from cortex.client import headers
@@ -37,6 +37,8 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
     run = events.RUN.get()
     if settings.is_connection:
         query = _omit_other_projects(settings, query)
+    if query.prompt:
+        query = structs.replace(query, prompt=outgoing.screen(query.prompt, "search"))
     if run.outage is None:
         is_optional = _is_optional(settings, query)
         try:

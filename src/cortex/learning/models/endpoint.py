@@ -7,7 +7,7 @@ import msgspec
 from anyio import CapacityLimiter, to_thread
 from msgspec import Struct
 
-from cortex.base import urls
+from cortex.base import outgoing, urls
 from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
 from cortex.base.providers.client import ProviderClient
 from cortex.base.providers.retries import RetryPolicy
@@ -92,7 +92,7 @@ class EndpointModel:
         return f"{self.recipient} ({self.route.account}, model {self._model})"
 
     async def ask(self, prompt: str) -> str:
-        message = {"role": "user", "content": prompt.encode(errors="replace").decode()}
+        message = {"role": "user", "content": outgoing.screen(prompt, "request").encode(errors="replace").decode()}
         request = {"model": self._model, "messages": [message], "stream": False}
         cancelled = threading.Event()
         limiter = CapacityLimiter(1)  # a web application needs the default limiter's threads for its own requests

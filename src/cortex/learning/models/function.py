@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from anyio import to_thread
 
+from cortex.base import outgoing
 from cortex.base.providers.causes import REFUSALS, Cause, ProviderLabel, identify_cause
 from cortex.errors import Invalid, Unavailable
 from cortex.learning.models.failures import require_text
@@ -33,6 +34,7 @@ class FunctionModel:
         self._function = function
 
     async def ask(self, prompt: str) -> str:
+        prompt = outgoing.screen(prompt, "request")
         try:
             # A synchronous function would block the event loop. An asynchronous one only creates its coroutine here.
             reply = await to_thread.run_sync(self._function, prompt, abandon_on_cancel=True)

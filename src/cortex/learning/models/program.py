@@ -14,6 +14,7 @@ from typing import IO, NamedTuple
 
 import msgspec
 
+from cortex.base import outgoing
 from cortex.base.providers.causes import Cause, ProviderError, ProviderLabel
 from cortex.base.system.child_main import write_frame
 from cortex.base.system.child_process import kill_process_group, start_process
@@ -81,6 +82,7 @@ class ClientModel(ABC):
         return f"{self.route.host} through {self.recipient} ({self.route.account}, {model})"
 
     async def ask(self, prompt: str) -> str:
+        prompt = outgoing.screen(prompt, "request")
         attempt = 0
         while True:
             try:

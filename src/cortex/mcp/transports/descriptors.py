@@ -28,10 +28,6 @@ class LineSource(Protocol):
         """Return the next non-blank line, or None at the end. Raises TooLarge for a line that is too long."""
         ...
 
-    def wait_for_close(self, seconds: float) -> bool:
-        """Wait up to `seconds` for the client to close its output. Return whether it did. Unread lines may remain."""
-        ...
-
 
 class Lines:
     """A buffered reader of a descriptor's lines, each at most `max_bytes` long."""
@@ -48,12 +44,6 @@ class Lines:
             if line.strip():
                 return line
         return None
-
-    def wait_for_close(self, seconds: float) -> bool:
-        if sys.platform == "win32":  # Windows cannot detect this without reading
-            time.sleep(seconds)
-            return False
-        return _wait_for_hang_up(self._descriptor, select.POLLIN, seconds)
 
     def put_back(self, lines: list[bytes]) -> None:
         self._buffer[:0] = b"".join(line + b"\n" for line in lines)
@@ -150,18 +140,18 @@ def _has_room(descriptor: int) -> bool:
     return any(event == select.POLLOUT for _, event in poll.poll(0))
 
 
-def _wait_for_hang_up(descriptor: int, direction: int, seconds: float | None) -> bool:
+def _wait_for_hang_up(descriptor: int) -> bool:
     """Wait until the other end of a pipe or socket is closed, and return whether it is. This may return early."""
     if sys.platform == "win32":
         raise NotImplementedError("Windows cannot poll a pipe")
     poll = select.poll()
-    poll.register(descriptor, 0 if _REPORTS_HANG_UP_ALONE else direction)
-    events = poll.poll(None if seconds is None else seconds * 1000)
+    poll.register(descriptor, 0 if _REPORTS_HANG_UP_ALONE else select.POLLOUT)
+    events = poll.poll()
     # POLLNVAL is no hang-up: macOS reports it for every terminal and device.
     if any(event & (select.POLLHUP | select.POLLERR) for _, event in events):
         return True
     if events:  # the descriptor stays ready, so another poll would return at once
-        time.sleep(_HANG_UP_CHECK_SECONDS if seconds is None else seconds)
+        time.sleep(_HANG_UP_CHECK_SECONDS)
     return False
 
 
@@ -196,7 +186,7 @@ def end_without_reader(outgoing: int) -> None:
         return
 
     def watch() -> None:
-        while not _wait_for_hang_up(outgoing, select.POLLOUT, None):
+        while not _wait_for_hang_up(outgoing):
             pass
         time.sleep(limits.MCP_DRAIN_MS / 1000)
         os._exit(0)

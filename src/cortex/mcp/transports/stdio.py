@@ -17,7 +17,6 @@ from cortex.mcp.transports.descriptors import (
 )
 from cortex.parts import KEEP_WORKER
 from cortex.server import node_file
-from cortex.server.node_file import NodeAddress
 from cortex.settings import Settings
 
 # The operations are loaded once the client has been quiet for this long, so that its first call need not wait.
@@ -58,39 +57,29 @@ def _keep_code_worker(settings: Settings) -> ExitStack:
 
 
 def _serve(settings: Settings, lines: Lines, outgoing: int, first: bytes, *, answered: bool) -> None:
-    """Serve through the configured server or a local one that has the database open. Otherwise serve in-process.
+    """Serve through a local server that has the database open. Otherwise serve in-process.
 
-    If the configured server is away, each call tries it again, and private facts remain usable.
+    Calls for another machine are never forwarded as they are: each is routed and screened here.
     """
     source: LineSource = lines
 
     def must_route_locally() -> bool:
-        """Check for a private database. If one exists, calls must be routed here. A hook may create one at any time."""
-        if settings.url is None:
-            return settings.has_connections  # A local server that was started with --db ignores them.
-        if settings.private_db.exists():
-            return True
-        if not (os.access(f"{settings.db}.privacy", os.F_OK) or settings.node_key_path.exists()):
-            return False
-        from cortex.memory.projects import private_record  # the proxy needs no SQLite otherwise
+        # A local server that was started with --db ignores connections.
+        return settings.url is not None or settings.has_connections
 
-        return private_record.find_loss(settings) is not None
-
-    while not must_route_locally() and (node := _find_node(settings)) is not None:
+    while not must_route_locally() and (node := node_file.find_node(settings.db)) is not None:
         from cortex.mcp.transports import stdio_proxy as proxy  # most sessions have no server
 
-        connection = proxy.connect_to_node(node, settings, os.environ, source, initialize.read_client_name(first) or "")
+        connection = proxy.connect_to_node(node, settings, os.environ)
         if connection is None:
             break
         remaining = proxy.StdioProxy(source, outgoing, connection, must_route_locally).serve(first, answered=answered)
         if remaining is None or (next_line := remaining.next()) is None:
             return
-        # Either the server stopped and another may have started, or a private database was created.
+        # Either the server stopped and another may have started, or a project was connected.
         source = remaining
         first = next_line
         answered = remaining.answered
-    if settings.url is not None and not must_route_locally() and source is not lines and source.wait_for_close(0):
-        return  # the client has disconnected too
     client = initialize.read_client(first) if source is lines and answered else None
     if client is not None and not _handle_list_requests(settings, lines, outgoing, client):
         return
@@ -121,12 +110,6 @@ def _handle_list_requests(settings: Settings, lines: Lines, outgoing: int, clien
             break
     lines.put_back(passed)
     return True
-
-
-def _find_node(settings: Settings) -> NodeAddress | None:
-    if settings.url is not None:
-        return NodeAddress(settings.url.rstrip("/"), settings.key or "")
-    return node_file.find_node(settings.db)
 
 
 def _read_first_line(lines: Lines) -> bytes | None:

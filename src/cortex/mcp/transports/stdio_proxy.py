@@ -7,10 +7,8 @@ the server stops, the client stays connected, and the caller continues by openin
 import queue
 import socket
 import threading
-import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from pathlib import Path
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -21,25 +19,18 @@ from websockets.typing import Subprotocol
 
 from cortex.base import limits
 from cortex.base.system.invocation import get_current_folder
-from cortex.base.urls import is_loopback_url
-from cortex.client.certificates import load_ssl_context
-from cortex.client.headers import build_former_projects_header, build_subfolder_header
 from cortex.errors import TooLarge
 from cortex.mcp import initialize
 from cortex.mcp.client_folder import find_client_folder
-from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, format_header, identify_stdio
+from cortex.mcp.connection import CONNECTION_HEADER, format_header, identify_stdio
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports.descriptors import LineSource, write_all
-from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import identify_client
-from cortex.memory.activity.record import ActivityRecord
 from cortex.server.headers import AGENT, FOLDER, PROJECT
 from cortex.server.node_file import NodeAddress
-from cortex.settings import Settings, project_detection
+from cortex.settings import Settings
 
 # How long to wait for a server. The first MCP client has to wait while the server loads the SDK.
 MCP_ATTACH_SECONDS = 5
-MCP_ATTACH_PAUSE_SECONDS = 0.2
 
 # Requests that change nothing, so they can be repeated if their outcome is unknown.
 _REPEATABLE = ("tools/list", "resources/", "prompts/", "ping", "completion/", "logging/", "server/", "subscriptions/")
@@ -74,19 +65,13 @@ class HandedOverLines:
     `answered` is true if the first line has already been answered.
     """
 
-    def __init__(
-        self, replay: list[bytes], incoming: queue.SimpleQueue[bytes | None], gone: threading.Event, *, answered: bool
-    ) -> None:
+    def __init__(self, replay: list[bytes], incoming: queue.SimpleQueue[bytes | None], *, answered: bool) -> None:
         self.answered = answered
-        self._gone = gone
         self._replay = replay
         self._incoming = incoming
 
     def next(self) -> bytes | None:
         return self._replay.pop(0) if self._replay else self._incoming.get()
-
-    def wait_for_close(self, seconds: float) -> bool:
-        return self._gone.wait(seconds)
 
 
 class StdioProxy:
@@ -110,8 +95,6 @@ class StdioProxy:
         self._waiting: dict[str | int, tuple[str, bytes]] = {}
         self._greeting: list[bytes] = []
         self._later: queue.SimpleQueue[bytes | None] = queue.SimpleQueue()
-        # Set when the client closes its output, even after a hand-over.
-        self._gone = threading.Event()
 
     def serve(self, first: bytes, *, answered: bool) -> HandedOverLines | None:
         """Forward messages. Return None when the client disconnects, or its remaining lines if the server does."""
@@ -156,7 +139,6 @@ class StdioProxy:
             waiting = bool(self._waiting)
             self._client_left = connected
             self._later.put(None)
-        self._gone.set()
         if connected:
             leaving = threading.Timer(limits.MCP_DRAIN_MS / 1000 if waiting else 0, self._hang_up)
             leaving.daemon = True
@@ -211,63 +193,31 @@ class StdioProxy:
                 else:
                     write_all(self._outgoing, _build_unknown_outcome(number) + b"\n")
             is_initialized = all(method != "initialize" for method, _ in self._waiting.values())
-        return HandedOverLines(
-            replay, self._later, self._gone, answered=bool(self._greeting) and (answered or is_initialized)
-        )
+        return HandedOverLines(replay, self._later, answered=bool(self._greeting) and (answered or is_initialized))
 
 
-def connect_to_node(
-    node: NodeAddress, settings: Settings, environ: Mapping[str, str], client: LineSource, client_name: str = ""
-) -> ClientConnection | None:
-    """Connect to a server for a local client. Return None if it does not respond."""
+def connect_to_node(node: NodeAddress, settings: Settings, environ: Mapping[str, str]) -> ClientConnection | None:
+    """Connect to a server on this machine. Return None if it does not respond."""
     query = {
         "tools": ",".join(settings.mcp_tools),
-        "strict": settings.mcp_strict,
         "tool_names": settings.mcp_tool_names,
         "result_tokens": str(settings.mcp_result_tokens),
         "structured": settings.mcp_structured,
     }
     headers = {"authorization": f"Bearer {node.secret}", CONNECTION_HEADER: format_header(identify_stdio())}
-    folder = find_client_folder(environ) or get_current_folder()
-    if settings.project is not None or settings.url is not None:
-        # A remote server cannot inspect this machine's folders.
-        project = settings.project or project_detection.detect(
-            folder, home=project_detection.find_user_home(environ) or Path("/")
-        )
-        headers[PROJECT] = quote(project)
-        headers |= build_former_projects_header(settings, folder)
-        # A remote server cannot see this machine's --no-keep markers either.
-        names = {identify_client(settings.agent or client_name, handshake_name) for handshake_name in (client_name, "")}
-        if settings.url and not all(
-            keeping.is_recording(ActivityRecord.locate(settings), one, project) for one in names
-        ):
-            headers[KEEP_HEADER] = "off"
-    if settings.url is None:
-        headers[FOLDER] = quote(str(folder))
-    else:
-        headers |= build_subfolder_header(project_detection.find_subfolder(folder))
+    headers[FOLDER] = quote(str(find_client_folder(environ) or get_current_folder()))
+    if settings.project is not None:
+        headers[PROJECT] = quote(settings.project)
     if settings.agent is not None:
         headers[AGENT] = settings.agent
     address = f"{node.url.replace('http', 'ws', 1)}/mcp?{urlencode(query)}"
-    deadline = time.monotonic() + MCP_ATTACH_SECONDS
-    while (connection := _try_connect(address, headers, settings)) is None:
-        # Retry only a configured server, which may be restarting.
-        if settings.url is None or time.monotonic() > deadline or client.wait_for_close(MCP_ATTACH_PAUSE_SECONDS):
-            return None
-    return connection
-
-
-def _try_connect(address: str, headers: Mapping[str, str], settings: Settings) -> ClientConnection | None:
-    authorities = load_ssl_context(settings.url_ca) if address.lower().startswith("wss:") else None
     try:
         return connect(
             address,
-            ssl=authorities,
             additional_headers=headers,
             subprotocols=[Subprotocol("mcp")],
             compression=None,
-            # Local connections bypass proxies.
-            proxy=None if settings.url is None or is_loopback_url(settings.url) else True,
+            proxy=None,
             open_timeout=MCP_ATTACH_SECONDS,
             max_size=limits.MCP_LINE_BYTES_MAX,
         )

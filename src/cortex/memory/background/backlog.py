@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.base import limits
+from cortex.base.sensitive import private_tags
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
 from cortex.errors import Conflict
@@ -244,6 +245,9 @@ def _make_task(tx: Tx, row_id: int, content: str, rev: str) -> EmbedTask:
 
 
 def _split_text(content: str) -> list[TextSpan]:
+    # A passage from the middle of a private part has no tag, by which the screen for an embedder would know it.
+    for part in private_tags.find(content):
+        content = content[: part.start] + "." * (part.end - part.start) + content[part.end :]
     return [TextSpan(passages.format_passage(content, span), *span) for span in passages.split_passages(content)]
 
 

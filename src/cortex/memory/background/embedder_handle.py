@@ -8,7 +8,7 @@ from contextlib import contextmanager, nullcontext
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
-from cortex.base import limits, metrics, tracing
+from cortex.base import limits, metrics, outgoing, tracing
 from cortex.base.system import blocking, forks
 from cortex.base.system.circuit_breaker import Breaker
 from cortex.errors import CortexError, Unavailable
@@ -32,6 +32,8 @@ class EmbedderHandle:
         self._settings = settings
         self._embedder = embedder
         self._in_process = embedder is not None or settings.embedder_kind == "local"
+        # A program's own embedder usually calls a service.
+        self._is_foreign = embedder is not None and self.local_model is None
         self._name = None if embedder is None else _check_name(embedder)
         self.prefixes = choose.get_prefixes(settings) if embedder is None else choose.TextPrefixes()
         self._open_lock = threading.Lock()
@@ -127,6 +129,8 @@ class EmbedderHandle:
             raise
 
     def _call_embedder(self, texts: Sequence[str]) -> Vectors:
+        if self._is_foreign:
+            texts = [outgoing.screen(text, "search") for text in texts]
         # A child would inherit a half-loaded model, or the locks that the model holds.
         with forks.GATE.delay_fork() if self._in_process else nullcontext():
             embedder = self._open_embedder()

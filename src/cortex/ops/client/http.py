@@ -11,6 +11,7 @@ from msgspec import Struct, structs
 
 from cortex.errors import Invalid
 from cortex.ops import file_fields
+from cortex.ops.client.screening import screen_fields
 from cortex.ops.operation import Operation, encode_custom
 
 # A longer filter goes in a body. A short one keeps the usual route, where an older server names the unknown field.
@@ -32,10 +33,17 @@ class HttpCall:
         return self.method in {"GET", "DELETE"}
 
 
-def to_http(operation: Operation, request: Struct) -> HttpCall:
-    """Encode `request` as an HTTP call. Raises Invalid if the operation has no HTTP route."""
+def to_http(operation: Operation, request: Struct, project: str = "", *, is_program: bool = False) -> HttpCall:
+    """Screen `request`, and encode it as an HTTP call. Raises Invalid if the operation has no HTTP route.
+
+    `project` is the caller's default, and `is_program` is true for the Python API.
+    """
     plain = _drop_defaults(request, msgspec.to_builtins(request, enc_hook=encode_custom))
     fields = {name: value for name, value in plain.items() if value is not None}
+    if operation.order != "home":  # A server's own workspace needs its files as they are.
+        # Only the server knows whether the fact that a program revises is an application's.
+        for_application = "prefix" in request.__struct_fields__ or (is_program and "id" in fields)
+        fields = screen_fields(fields, project, for_application=for_application)
     if operation.effect == "read" and fields.get("meta") == {}:
         del fields["meta"]  # An older server would refuse even an empty filter.
     method, _, path = _choose_route(operation, fields).partition(" ")

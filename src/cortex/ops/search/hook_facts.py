@@ -5,8 +5,7 @@ from functools import partial
 import msgspec
 from msgspec import structs
 
-from cortex.base.sensitive import credentials
-from cortex.base.sensitive.match import redact
+from cortex.base import outgoing
 from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.facts.team import stamp_followed
@@ -155,7 +154,7 @@ async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) 
 
 def _extract_subject(ctx: Context, prompt: str) -> str:
     if ctx.semantic_index.embedder.is_http:
-        prompt = redact(prompt, credentials.find(prompt))
+        prompt = outgoing.screen(prompt, "search")  # before the request is cut from it, which can split a secret
     return terms.extract_request(prompt)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 from msgspec import Struct
 
-from cortex.base import limits, urls
+from cortex.base import limits, outgoing, urls
 from cortex.base.providers.causes import Cause, ProviderLabel
 from cortex.base.providers.client import ProviderClient
 from cortex.base.providers.retries import RetryPolicy
@@ -69,7 +69,7 @@ class EndpointEmbedder:
 
     def embed(self, texts: Sequence[str], /, seconds: float | None = None) -> list[list[float]]:
         """Send the texts in one request, and return a row for each. `seconds` overrides the timeout."""
-        safe = [text.encode(errors="replace").decode() for text in texts]
+        safe = [outgoing.screen(text, "search").encode(errors="replace").decode() for text in texts]
         response = self._client.post({"model": self._model, "input": safe}, seconds or self._timeout_ms / 1000)
         try:
             rows = msgspec.json.decode(response, type=_Response).data
