@@ -230,12 +230,6 @@ def test_only_reads_accept_a_displayed_prefix(private: str) -> None:
         assert "all 8 digits" in say(line, 1)
 
 
-@pytest.mark.usefixtures("server")
-def test_servers_user_project_is_announced_as_shared() -> None:
-    assert "whole team" in say("store user 'I like tea'")
-    assert "whole team" not in say("store user 'I like rum' --private")
-
-
 def test_history_and_status_are_informative(request: pytest.FixtureRequest) -> None:
     fact_id = store("Retry --tag a")
     say(f"revise {fact_id} --tag b")

@@ -119,7 +119,7 @@ ATTEMPTS = {
         expect_refusal(lambda a: a.ben.move_fact(a.rule, WIKI)),
         expect_refusal(lambda a: a.ben.move_fact(a.rule, WIKI, erase_source=True)),
         expect_refusal(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, SHOP)),
-        expect_refusal(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, "user")),
+        expect_refusal(lambda a: a.ben.move_fact(a.ben.store(WRONG, project=WIKI).id, "user"), Invalid),
     ],
     "fact.forget": [
         expect_refusal(lambda a: a.ben.forget(a.rule)),

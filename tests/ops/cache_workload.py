@@ -18,6 +18,7 @@ from cortex.ops.search.embed import EmbedFacts
 from cortex.ops.search.search import SearchResult
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.resolve import ResolveFact
+from cortex.requests import EnablePrivate
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory
 from memory_harness import Clock, Memory
@@ -53,6 +54,7 @@ class CacheWorkload:
         self.semantic = semantic
         embedder_options: dict[str, Any] = {"embedder": WordEmbedder(64)} if semantic else {"embedder_kind": "none"}
         self.writers = [memory_factory(**embedder_options, **options) for _ in range(2)]
+        self.writers[0].call(EnablePrivate(share_user=True))  # it counts the hits of the shared database's cache
         self.fresh = memory_factory(**embedder_options, query_cache_size=0)
         self.ids: list[str] = []
         self.cache_hits = 0

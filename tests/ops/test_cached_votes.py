@@ -7,6 +7,7 @@ from cortex.ops.agents.trust_level import RevokeAgent
 from cortex.ops.search.recall import Recall
 from cortex.ops.search.search import SearchFacts
 from cortex.ops.votes.ballots import CastVote
+from cortex.requests import EnablePrivate
 from memory_harness import Memory
 
 SEARCH = SearchFacts(query="red", mode="text")
@@ -17,6 +18,7 @@ def facts(memory: Memory) -> dict[str, str]:
     """A fact's id for each project. The voter exists, and the results for `work` are cached."""
     memory.app.context.semantic_index.links_before_reads = False
     memory.app.context.semantic_index.close()
+    memory.call(EnablePrivate(share_user=True))
     ids = {
         project: memory.store(f"a red boat at {project}", project=project).id for project in ("work", "home", "user")
     }

@@ -13,6 +13,7 @@ import pytest
 
 from cortex.base import limits
 from cortex.importers.sources import archives
+from cortex.ingest import privacy
 from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts
@@ -295,4 +296,4 @@ def test_current_text_is_imported_and_the_rest_reported(
     report = take(memory, fill(notes, {"a.jsonl": "\n".join(map(json.dumps, lines))}), format=form)
 
     assert list_current(memory) == ["user: use pnpm"]
-    assert report.skipped + len(report.files[0].notices) == 1
+    assert report.skipped + len({*report.files[0].notices} - {privacy.TRANSCRIPT_NOTICE}) == 1

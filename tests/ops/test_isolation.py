@@ -67,6 +67,7 @@ from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
 from cortex.ops.votes.check_history import ReadCheckHistory
 from cortex.ops.votes.fact_votes import ReadVotes
 from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
+from cortex.requests import EnablePrivate
 from cortex.retrieval.embed.stub import WordEmbedder
 from memory_harness import Clock, Memory
 from sampling import examples
@@ -152,6 +153,7 @@ def filled_folder(ids: Ids, tmp_path_factory: pytest.TempPathFactory) -> Path:
     for name, others in (("alone", ()), ("among", OTHERS)):
         with Memory(folder / name / "memory.db", folder / name / "home", Clock(), embedder_kind="none") as memory:
             memory.hold_background()
+            memory.call(EnablePrivate(share_user=True))
             fill(memory, ids, others)
             vote = CastVote(id=make_visible_id(1), vote=1, reason="I was there", vote_id=make_visible_id(0xF1))
             memory.call(vote, actor="ann")

@@ -24,6 +24,7 @@ from cortex.requests import (
     AddAgent,
     CastVote,
     DecideReview,
+    EnablePrivate,
     ForgetFact,
     ListFacts,
     ListReview,
@@ -511,6 +512,7 @@ def test_vote_after_an_idle_month_needs_clock_evidence(memory: Memory, pause_day
 
 @pytest.mark.parametrize(("kind", "action"), [("duplicates", "merge"), ("update", "replace")])
 def test_wording_in_another_project_does_not_block_a_decision(memory: Memory, kind: str, action: str) -> None:
+    memory.call(EnablePrivate(share_user=True))
     store(memory, OLD, project="user")
     store(memory, f"Note: {OLD}")
     elsewhere = store(memory, f"{OLD}.", project="other")

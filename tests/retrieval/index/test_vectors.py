@@ -17,6 +17,7 @@ from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.ops.node.database_file import Reindex
 from cortex.ops.search.search import SearchFacts
+from cortex.requests import EnablePrivate
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index.vector_index import VectorIndex
 from cortex.retrieval.index.vector_query import VectorFilter
@@ -52,6 +53,7 @@ class SearchMachine(RuleBasedStateMachine):
         self.embedder = WordEmbedder(64)
         self.clock = Clock()
         self.memory = Memory(folder / "memory.db", folder, self.clock, embedder=self.embedder)
+        self.memory.call(EnablePrivate(share_user=True))
         self.rows: dict[tuple[str, int], int] = {}
 
     def teardown(self) -> None:

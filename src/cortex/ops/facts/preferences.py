@@ -44,13 +44,13 @@ async def place_preference(ctx: Context, project: str | None, kind: str | None, 
     grant = ctx.caller.grant
     is_refused = grant.sign_in is not None and not grant.is_user_view and kind != PREFERENCE
     is_personal = ctx.reach.includes(USER) or is_refused
-    if project is None and is_personal and not await _has_key_value(ctx, key):
+    if project is None and is_personal and not await has_key_value(ctx, key):
         note = "Recognised as a personal preference, so it is recalled in every repository. Name a project to limit it."
         return PreferencePlace(USER, kind or "preference", note)
     return PreferencePlace(project, kind or "preference", None if kind else "Recognised as a preference.")
 
 
-async def _has_key_value(ctx: Context, key: str | None) -> bool:
+async def has_key_value(ctx: Context, key: str | None) -> bool:
     """Check whether the current project already has a value for this fact key. The new fact should then replace it."""
     if key is None or not ctx.reach.includes(ctx.caller.project):
         return False

@@ -6,6 +6,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, Invalid
 from cortex.memory.facts.personal_preferences import is_about_person
@@ -48,6 +50,9 @@ def may_be_personal(request: StoreFact | StoreFacts, settings: Settings, face: s
 
 
 async def store(both: BothFiles, request: StoreFact) -> StoredFact:
+    if request.project is None and both.shared_ctx and await preferences.has_key_value(both.shared_ctx, request.key):
+        # A new value of the project's fact key stays in that project, even if it is a preference.
+        request = structs.replace(request, project=both.ctx.caller.project)
     fact = await writing.store(both, request)
     await _record_stored(both, [fact], is_asked=request.private)
     return fact
