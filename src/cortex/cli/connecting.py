@@ -45,7 +45,7 @@ _DATA_NOTICE = (
     "the team can read new facts of connected projects, except private ones",
     "preferences from your agents and `cortex store` are private",
     "hooks send each prompt in a connected project to the server as a search query",
-    "the server does not store prompts, and does not get their <private> text",
+    "the server does not store prompts, and does not get their secrets or <private> text",
     "it records for 30 days which facts it sent to your agents, unless its operator turned that off",
     f"this machine keeps a copy of your writes for {COPY_DAYS} days, in case the server is restored from a backup",
     "other projects, `user` facts and episodes stay on this machine",

@@ -28,7 +28,7 @@ _OVERRULED = (
 def describe_outdated(tx: Tx, client: str, project: str) -> list[str]:
     """Return warnings about the latest such notes that are still in their files."""
     rows: list[Any] = tx.execute(_OVERRULED, (f'"{make_memory_tag(client)}"', project, USER)).fetchall()
-    warnings = []
+    warnings: list[str] = []
     for fact_id, text, file in rows:
         from cortex.ingest.notes.splitting import read_notes  # few notes are outdated
 

@@ -14,6 +14,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import LOST_ID_KEY
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
+from cortex.memory.changes.facts import Inserted
 from cortex.memory.facts import entry_marks, lookup, pins, team
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
@@ -119,7 +120,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 
     def _insert(
         self, tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: TextFingerprint, *, adds_window: bool
-    ) -> facts.Inserted:
+    ) -> Inserted:
         result = facts.insert(tx, log, self._match_key(tx, log, new), fingerprint, adds_window=adds_window)
         # A text with the same date, or at the same place in a thread, is the same statement.
         if result.duplicate and self.is_stated and not (new.dated or new.thread) and self._may_change(tx, new):

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 import apsw
 import httpx2
 import pytest
-from tests.cli.argv import drive
 from tests.cluster.sync.sites import Site, wait_for
+from tests.model.sandbox import drive_with_passphrase
 
 import forked
 from cortex.app import open_app
@@ -69,7 +69,7 @@ class Host:
             for name in ("HOME", "USERPROFILE", "CORTEX_HOME"):
                 patch.setenv(name, str(self.db.parent))
             patch.chdir(self.db.parent)
-            code, out, err = drive([*map(str, words), "--db", str(self.db)])
+            code, out, err = drive_with_passphrase([*map(str, words), "--db", str(self.db)])
         return code, (out + err).decode()
 
 
