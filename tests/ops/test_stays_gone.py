@@ -43,8 +43,8 @@ BULK_REMOVALS |= {"user.retract", "user.delete", "user.erase", "user.erase_messa
 TESTED_ELSEWHERE = {"key.revoke", "agent.revoke", "agent.trust", "vfs.forget", "message.forget", "message.expire"}
 TESTED_ELSEWHERE |= {"people.remove", "people.allow", "project.set", "project.include", "key.update"}
 TESTED_ELSEWHERE |= {"people.add", "people.set"}
-TESTED_ELSEWHERE |= {"project.subscribe", "project.unsubscribe"}
-NAMED_IN_THE_REPORT = {"agent.rotate", "admin.rotate", "workspace.delete", "event.submit", "vote.resolve", "policy.set"}
+TESTED_ELSEWHERE |= {"project.subscribe", "project.unsubscribe", "agent.rotate", "admin.rotate"}
+NAMED_IN_THE_REPORT = {"workspace.delete", "event.submit", "vote.resolve", "policy.set"}
 # These revoke and erase nothing, or change state that a restore is meant to roll back.
 ROLLED_BACK = {
     "admin.lock", "admin.unlock", "agent.add", "agent.key", "cluster.init", "cluster.join", "cluster.leave",

@@ -65,7 +65,7 @@ def codes(report: VotesReport) -> set[str]:
 # The admin key.
 
 
-def test_backup_from_before_a_rotation_uses_the_archived_admin_key(voting_memory: Memory) -> None:
+def test_rotated_admin_key_resumes_the_log_and_is_replaced_again(voting_memory: Memory) -> None:
     backup = make_backup(voting_memory)
     old = voting_memory.call(ShowAdmin())
     new = voting_memory.call(RotateAdmin())
@@ -77,7 +77,7 @@ def test_backup_from_before_a_rotation_uses_the_archived_admin_key(voting_memory
     assert f"from before a rotation ({path.name}.1), which is now back in {path}" in told
     with voting_memory.reopen() as again:
         shown = again.call(ShowAdmin())
-        assert shown.admin == old.admin
+        assert shown.admin not in (old.admin, new.admin)
         assert shown.in_force is True
         assert again.call(TrustAgent(name="ann", level="trusted")).level == "trusted"
     kept = agent_keys.decode_seed(path.with_name(f"{path.name}.2").read_text().split()[-1])
@@ -166,12 +166,29 @@ def test_hint_without_an_archived_key_also_fits_an_older_log(voting_memory: Memo
 # Keys of agents.
 
 
+def test_rotated_agent_key_stays_invalid(voting_memory: Memory, tmp_path: Path) -> None:
+    fact = voting_memory.store("one")
+    backup = make_backup(voting_memory)
+    voting_memory.call(RotateAgentKey(name="ann"))
+    voting_memory.call(RotateAdmin())
+
+    report = restore_backup(voting_memory, backup)
+
+    assert report.undone == []
+    assert any("cortex agent key ann" in change.what for change in report.carried_over)
+    with voting_memory.reopen() as again:
+        assert [key.ended for key in again.call(ShowAgent(name="ann")).keys] == ["revoked"]
+        again.call(AddAgentKey(name="ann", out=str(tmp_path / "new.key")))
+        assert again.call(CastVote(id=fact.id, vote=1, agent="ann", key=str(tmp_path / "new.key"))).vote == 1
+        assert again.call(VerifyVotes()).ok
+
+
 def test_agent_rotated_since_the_backup_votes_with_its_old_key(voting_memory: Memory) -> None:
     fact = voting_memory.store("one")
     backup = make_backup(voting_memory)
     before = voting_memory.call(ShowAgent(name="ann")).keys[0].public
     voting_memory.call(RotateAgentKey(name="ann"))
-    restore_backup(voting_memory, backup)
+    restore_without_key(voting_memory, backup)
 
     with voting_memory.reopen() as again:
         counted = again.call(CastVote(id=fact.id, vote=1, agent="ann"))
@@ -186,7 +203,7 @@ def test_agent_rotated_since_the_backup_manages_keys_with_its_old_key(voting_mem
     backup = make_backup(voting_memory)
     before = voting_memory.call(ShowAgent(name="ann")).keys[0].public
     voting_memory.call(RotateAgentKey(name="ann"))
-    restore_backup(voting_memory, backup)
+    restore_without_key(voting_memory, backup)
 
     with voting_memory.reopen() as again:
         again.call(AddAgentKey(name="ann", out=str(tmp_path / "device.key")))

@@ -16,7 +16,7 @@ from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
 from cortex.backup.sides import Side, read_version, select_ids
-from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event
+from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event, rotate_admin_key
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
@@ -70,7 +70,7 @@ from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 from cortex.votes import events
 from cortex.votes import log as logs
-from cortex.votes.events import Event, KeyChanged, TrustSet
+from cortex.votes.events import AdminRotated, Event, KeyChanged, TrustSet
 
 _REPLACED_KEYS = "replaced.api_key WHERE id NOT IN (SELECT id FROM replaced.oauth_grant)"
 _DROPPED_KEYS = f"SELECT name FROM {_REPLACED_KEYS} AND revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"
@@ -445,6 +445,10 @@ class CarryOver:
             return
         log = logs.require_log(tx)
         for public, old in restore_diff.list_revocations(tx):
+            if isinstance(old, AdminRotated):
+                rotate_admin_key(self._settings, tx, admin)
+                yield CarriedChange("key", "admin", "the admin key had been rotated, and is replaced by a new one")
+                continue
             at = times.now()
             common: dict[str, Any] = {"at": at, "id": ids.uuid7(times.to_micros(at)), "log": log.origin}
             event: Event
@@ -453,7 +457,10 @@ class CarryOver:
                     agent=old.agent, by=admin.public, custody=None, key=public, op="revoke", projects=None,
                     v=events.VERSION, **common,
                 )  # fmt: skip
-                yield CarriedChange("key", old.agent, f"the key {public[:16]}… of agent {old.agent} stays revoked")
+                what = f"the key {public[:16]}… of agent {old.agent} stays revoked"
+                if isinstance(old, KeyChanged) and old.op == "rotate":
+                    what += f"; its successor is lost, so run `cortex agent key {old.agent} --out FILE`"
+                yield CarriedChange("key", old.agent, what)
             else:
                 assert isinstance(old, TrustSet), "only a trust change has no public key"
                 event = structs.replace(old, key=admin.public, **common)

@@ -6,7 +6,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from cortex.app import get_default_actor
-from cortex.base import times
+from cortex.base import ids, times
 from cortex.db.connect import Tx
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.attribution import KeySpan, UsedKey
@@ -17,8 +17,8 @@ from cortex.ops.agents import signing
 from cortex.settings import Settings
 from cortex.votes import checkpoint_signing as votes_signing
 from cortex.votes import log as logs
-from cortex.votes.events import Event
-from cortex.votes.keys.keyring import EventSigner, sign
+from cortex.votes.events import VERSION, AdminRotated, Event
+from cortex.votes.keys.keyring import EventSigner, make_signer, sign
 
 
 class CarriedChange(Struct, frozen=True):
@@ -64,6 +64,19 @@ def find_admin_key(settings: Settings, tx: Tx) -> EventSigner | None:
     if log is None or journal.read_ordering(tx) != "local" or votes_signing.read_checkpoint_state(tx).restored:
         return None
     return signing.find_usable_admin_key(settings, log)
+
+
+def rotate_admin_key(settings: Settings, tx: Tx, admin: EventSigner) -> None:
+    """Replace the staged admin key. The key that once replaced it may be lost, so this makes a new one."""
+    log = logs.require_log(tx)
+    file = signing.get_admin_key_file(settings, log.origin)
+    passphrase = None if settings.admin_passphrase is None else str(settings.admin_passphrase)
+    new = make_signer(file.prepare_next(passphrase), "agent", file.path)
+    at = times.now()
+    event_id = ids.uuid7(times.to_micros(at))
+    event = AdminRotated(at=at, id=event_id, key=admin.public, log=log.origin, new=new.public, v=VERSION)
+    journal.EventsOrdered(at=at, events=(sign(event, admin, new),)).apply(tx, log)
+    file.take_next(keep_old=True)
 
 
 def record_event(tx: Tx, admin: EventSigner, event: Event) -> None:

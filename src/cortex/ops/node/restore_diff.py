@@ -122,19 +122,22 @@ def _list_undone_changes(tx: Tx, replaced: Path) -> tuple[list[tuple[_Rank, int,
     return sorted(undone, key=lambda change: change[:2]), _describe_skipped_events(diff)
 
 
-def list_revocations(tx: Tx) -> list[tuple[str | None, TrustSet | KeyChanged]]:
-    """List the trust reductions and key revocations that the backup lacks, each with the revoked key, if any."""
+def list_revocations(tx: Tx) -> list[tuple[str | None, TrustSet | KeyChanged | AdminRotated]]:
+    """List the lowered trust and the ended keys that the backup lacks, each with the agent's key, if any.
+
+    The admin key's rotation comes last, because that key signs the others.
+    """
     log = logs.require_log(tx)
     if query_value(tx, "SELECT origin FROM replaced.vote_log") != log.origin:
         return []
     last = _read_last_events(tx, log, LogDiff())
-    revocations: list[tuple[str | None, TrustSet | KeyChanged]] = []
+    revocations: list[tuple[str | None, TrustSet | KeyChanged | AdminRotated]] = []
     for subject, (_, event) in last.items():
-        is_revocation = isinstance(event, TrustSet) or (isinstance(event, KeyChanged) and event.op == "revoke")
-        change = _describe_undone(tx, log, last, subject) if is_revocation else None
-        if change and change[0] <= _Rank.KEY_ENDED and isinstance(event, TrustSet | KeyChanged):
-            revocations.append((subject[1] if subject[0] == "key" else None, event))
-    return revocations
+        if isinstance(event, TrustSet | KeyChanged | AdminRotated):
+            change = _describe_undone(tx, log, last, subject)
+            if change and change[0] <= _Rank.KEY_ENDED:
+                revocations.append((subject[1] if subject[0] == "key" else None, event))
+    return sorted(revocations, key=lambda revocation: isinstance(revocation[1], AdminRotated))
 
 
 def _describe_skipped_events(diff: LogDiff) -> list[str]:
