@@ -163,13 +163,12 @@ def test_using_the_first_api_key_makes_no_team(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("is_in_backup", [True, False])
-@pytest.mark.parametrize("link", ["--key", "--replaces"])
 @pytest.mark.parametrize("is_replaced_again", [True, False])
-def test_correction_that_was_private_stays_shared(db, is_in_backup, link, is_replaced_again):
-    old = store("The port is 80", "--key", "port")
+def test_correction_that_was_private_stays_shared(db, is_in_backup, is_replaced_again):
+    store("The port is 80", "--key", "port")
     store("My desk is by the door", "--private")
     ask("backup", "early.db")
-    private = store("The port is 443", "--private", link, "port" if link == "--key" else old)
+    private = store("The port is 443", "--private", "--key", "port")
     ask("backup", "late.db")
     ask("private", "share", private)
     if is_replaced_again:

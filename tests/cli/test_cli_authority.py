@@ -92,19 +92,19 @@ def test_maintainers_hook_publishes_merged_files(company: Company) -> None:
     assert [caveats for _, caveats in list_facts(company) if caveats] == []
 
 
-def replace_privately(mate: Teammate, command: str, old: str) -> str:
+def replace_privately(mate: Teammate, command: str, old: str, *, is_shared: bool) -> str:
     if command == "store":
         return mate.run("store", NOTE, "--private", "--replaces", old)
-    return mate.run("revise", mate.store(NOTE, "--private"), "--replaces", old)
+    return mate.run("revise", mate.store(NOTE, "--private"), "--replaces", old, code=int(is_shared))
 
 
 @pytest.mark.parametrize("command", ["store", "revise"])
 def test_private_note_leaves_the_teams_rule(company: Company, command: str) -> None:
     rule = company.join("ana").store(RULE)
 
-    output = replace_privately(company.join("ben"), command, rule)
+    output = replace_privately(company.join("ben"), command, rule, is_shared=True)
 
-    assert "It has not replaced" in output
+    assert "others" in output
     assert list_facts(company) == [(RULE, [])]
 
 
@@ -116,7 +116,7 @@ def test_private_note_ends_a_local_fact_that_nobody_else_gets(company: Company, 
     if is_shared:
         host.run("people", "add", "ben")
 
-    replace_privately(host, command, rule)
+    replace_privately(host, command, rule, is_shared=is_shared)
 
     assert (RULE in host.run("list")) == is_shared
 

@@ -177,10 +177,10 @@ def test_removal_in_an_unconnected_project_of_a_server_fails(laptop):
     assert laptop.ask(PAY, "forget", "--containing", "attic", "--project", DIARY, "--yes")["facts"] == 1
 
 
-def test_personal_fact_replaces_one_on_the_server(laptop):
+def test_personal_fact_leaves_the_one_on_the_server(laptop):
     shared = laptop.ask(SHOP, "store", TEAM)["id"]
     laptop.ask(SHOP, "store", "I ship parcels whenever", "--project", "user", "--replaces", shared)
-    assert search(laptop, SHOP) == ["I ship parcels whenever"]
+    assert sorted(search(laptop, SHOP)) == ["I ship parcels whenever", TEAM]
     assert "whenever" not in laptop.read_sent(laptop.acme)
 
 

@@ -108,7 +108,8 @@ def test_a_mark_follows_shares_and_replacements(learned_memory: LearnedMemory, i
     [shared] = memory.share_private([new.id]).facts
     last = memory.store("Our provider is Mailgun", replaces=[shared.id], private=is_private)
 
-    assert [fact.id for fact in memory.hook_facts(OLD).facts] == [last.id]
+    current = last if last.replaced else shared  # a private fact ends none on a server
+    assert [fact.id for fact in memory.hook_facts(OLD).facts] == [current.id]
 
 
 @only_locally
@@ -272,6 +273,10 @@ def test_a_mark_is_decided_and_undone(
     new = learned_memory.learn(NEW, kind="decision")
     learned_memory.assess(old, mark, None if mark == "passing" else new, ((0, 8), (9, 19)) if action == "trim" else ())
     before = learned_memory.brief()
+    if action == "replace" and "CORTEX_URL" in learned_memory.variables:  # the team would get neither fact
+        assert not memory.review_decide([learned_memory.find_item(kind).id], action).ok
+        assert learned_memory.brief() == before
+        return
 
     learned_memory.decide(kind, action)
 

@@ -102,7 +102,7 @@ def test_key_cannot_read_secrets_and_project_deletion_notes_versions(repository,
             assert "cortex workspace delete store --force" in admin.delete_project("shop", yes=yes).note
 
 
-def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository, tmp_path):
+def test_tools_respect_key_scope_and_projects_after_a_rename(repository, tmp_path):
     outside = tmp_path / "outside"
     outside.mkdir()
     (repository.root / "link").symlink_to(outside)
@@ -118,9 +118,8 @@ def test_unlisted_tools_respect_key_scope_and_projects_after_a_rename(repository
             partial(call_over_http, node.url, key, "cortex.vfs.create_file", content="x") for key in keys
         )
         for key in keys:
-            assert "Unknown tool" in call_over_http(
-                node.url, key, "cortex.workspace.create", name="x", root_path=str(outside)
-            )
+            reply = call_over_http(node.url, key, "cortex.workspace.create", name="x", root_path=str(outside))
+            assert ("forbidden" if key == keys[-1] else "Unknown tool") in reply
         assert "Unknown tool" in reader(path="no")
         assert "not_found" in other(path="no", workspace="shop")
         assert "not_found" in writer(path="no", tree=str(outside))

@@ -22,7 +22,6 @@ from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory,
 from cortex.ops.facts.write import ReviseFact
 from cortex.ops.facts.write_guard import is_database_shared
 from cortex.ops.private.files import BothFiles
-from cortex.ops.private.unshared import describe_kept
 from cortex.ops.search.later_facts import find_in_sources
 from cortex.settings.project_detection import USER
 
@@ -121,13 +120,15 @@ async def revise(both: BothFiles, request: ReviseFact) -> WrittenFact:
     if not request.clear:
         replacing.check_successor(before)
     olds = await read_replaceable(both, far, before.project, shared=is_private)
+    if is_private and (spared := await select_others(both, olds)):
+        raise Conflict(
+            f"cannot replace the shared fact {shorten_id(spared[0])} with a private one: others would get neither",
+            f"first run `cortex private share {shorten_id(before.id)}`, or retract the shared fact",
+        )
     rest = structs.replace(request, replaces=near)
     if not (near or rest.changes() or rest.clear or rest.confirm or rest.at is not None):
         rest = structs.replace(rest, confidence=before.confidence)  # a no-op change that still checks `if_revision`
     new = await run(rest)
-    if is_private and (spared := await select_others(both, olds)):
-        olds = [old for old in olds if old.id not in spared]
-        new = structs.replace(new, notes=[*new.notes, describe_kept(map(shorten_id, spared))])
     new = structs.replace(new, notes=[*new.notes, *anchoring.describe_left_behind(new, olds)])
     return await end_in_other_file(both, new, olds, since=new.valid_from, is_private=is_private)
 

@@ -120,7 +120,7 @@ async def move(both: BothFiles, request: MoveFact) -> StoredFact:
     if both.is_private_project(request.project):
         raise Invalid(
             f"cannot move the shared fact {request.id}: the project `user` is private",
-            f"run `cortex store TEXT --project user --replaces {request.id}`",
+            f"run `cortex store TEXT --project user`, then `cortex forget {request.id}`",
         )
     return await both.shared(request)
 
