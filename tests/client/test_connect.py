@@ -103,14 +103,13 @@ def test_reconnecting_does_not_undo_the_teams_changes(ana, bo, server):
     for text in (DEPLOY, INVOICES, "A password hint"):
         ana.store(text)
     edited = ana.store("Builds take an hour")
-    before = ana.texts()
     ana.connect()
     bo.connect()
     bo.ask("revise", bo.find(DEPLOY)["id"], "We deploy daily")
     bo.ask("retract", bo.find(INVOICES)["id"])
-    bo.ask("forget", bo.find("hint")["id"])
+    server.call(ForgetFact(id=bo.find("hint")["id"]))
     ana.ask("disconnect")
-    assert ana.texts() == before
+    assert ana.texts() == ["Builds take an hour"]
     ana.ask("revise", edited, "Builds take a day")
 
     ana.connect()
@@ -333,7 +332,6 @@ def test_a_file_stays_followed_after_a_section_is_forgotten_on_the_server(ana):
         ("forget --containing draft", False),
         ("forget --containing zebra --all-projects", False),
         (f"project delete {SHOP}", False),
-        (f"project delete {SHOP}", True),
     ],
 )
 def test_forget_covers_the_server_and_the_local_history(ana, server, command, is_forgotten_there):

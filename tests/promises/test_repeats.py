@@ -90,6 +90,14 @@ def test_shared_fact_begins_with_its_last_statement(memory: Memory) -> None:
     assert memory.call(r.ShowFact(id=shared.id)).valid_from == repeat.repeated_at
 
 
+def test_export_of_a_repeated_fact_has_no_unknown_field(memory: Memory, tmp_path) -> None:
+    store_monthly(memory, TUESDAY, TUESDAY)
+
+    memory.call(r.ExportFacts(output=str(tmp_path / "facts.jsonl")))
+
+    assert "repeated_at" not in (tmp_path / "facts.jsonl").read_text()
+
+
 def test_retry_is_no_repeat(memory: Memory) -> None:
     batch = r.StoreFacts(facts=[r.NewFact(content=TUESDAY), r.NewFact(content=THURSDAY)])
     memory.call(batch)

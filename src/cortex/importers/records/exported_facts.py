@@ -38,6 +38,7 @@ _COMPUTED = (
     "similar_to",
     "anchors",
     "pinned",
+    "repeated_at",
     "later",
     NOT_CURRENT,
 )

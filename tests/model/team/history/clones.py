@@ -8,6 +8,8 @@ from tests.model.team.history import invariants
 from tests.model.team.history.world import FAILED, LEVELS, HistoryWorld, Level, Member, history_action
 from tests.model.team.sharing import require
 
+from cortex.errors import Forbidden
+
 CLONES = ("ana", "bo", "cy", "ana", "bo")
 RECENT = (0, 0, 0, 1, 1, 2, 3, 5, 8)
 
@@ -160,7 +162,12 @@ def forget(world: HistoryWorld, at: str, recent: int) -> None:
     member = _enter(world, at)
     marker, fact_id = _pick_fact(world, recent, with_past=True)
     before = world.read_facts(with_past=True)
-    world.memory.forget(fact_id)
+    try:
+        world.memory.forget(fact_id)
+    except Forbidden:  # Only a maintainer erases a colleague's text.
+        assert at != "ana", f"REFUSED to a maintainer: {marker}"
+        assert world.read_facts(with_past=True) == before, f"ERASED although refused: {marker}"
+        return
     erased = before.keys() - world.read_facts(with_past=True).keys()
     assert marker in erased, f"SURVIVES on the server: {marker}"
     erased |= _list_versions(world, {before[each] for each in erased})

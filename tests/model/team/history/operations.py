@@ -53,7 +53,7 @@ def _change_past(world: HistoryWorld, *, is_declared: bool) -> Iterator[None]:
 
 
 def _require_same_ids(world: HistoryWorld, saved: Saved) -> None:
-    """Skip a return to a fact that was since shared again. Its two ids are independent facts, as the guide says."""
+    """Skip a return to a fact that was since shared again. Only an erasure links its two ids."""
     markers = world.shared_offers & (saved.history.current | saved.history.recalled)
     require(all(saved.fact_ids[marker] == world.fact_ids[marker] for marker in markers))
 
