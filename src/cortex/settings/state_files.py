@@ -13,7 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from cortex.base.system.files import UNFINISHED, stat_or_none
+from cortex.base.system.files import UNFINISHED, refuse_unreadable, stat_or_none
 from cortex.errors import Unavailable
 from cortex.settings.table import Settings
 
@@ -406,6 +406,7 @@ def list_entries(settings: Settings, backup: BackedUp) -> dict[str, Path]:
         if root == "beside" and settings.url is not None:
             continue  # A local database is not part of a server's memory.
         folder, start = (settings.home, "") if root == "home" else (database.parent, f"{database.name}.")
+        refuse_unreadable(folder, glob.escape(start) + rest)
         for path in sorted(folder.glob(glob.escape(start) + rest)):
             entries.update(_walk_files(f"{root}/{path.relative_to(folder).as_posix().removeprefix(start)}", path))
     return entries

@@ -45,6 +45,18 @@ def stat_or_none(path: Path) -> os.stat_result | None:
         raise Invalid(f"invalid path {str(path)!r}", "remove the NUL character") from None
 
 
+def refuse_unreadable(folder: Path, pattern: str) -> None:
+    """Raise Unavailable if `folder.glob(pattern)` would silently skip a folder that it may not read."""
+    if stat_or_none(folder) is None:
+        return
+    if not os.access(folder, os.R_OK | os.X_OK):
+        raise Unavailable(f"cannot read {folder} (Permission denied)", "make it accessible, and try again")
+    first, _, rest = pattern.partition("/")
+    if rest:
+        for child in folder.glob(f"{first}/"):
+            refuse_unreadable(child, rest)
+
+
 def measure_file(path: Path) -> int:
     """Return the size of a file, or 0 if it is missing."""
     status = stat_or_none(path)

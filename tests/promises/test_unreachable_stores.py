@@ -1,0 +1,42 @@
+"""A backup or an erasure that cannot reach some of its data does not report success."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
+from tests.cli.teams import Teammate
+from tests.promises.test_private import ana as ana  # noqa: PLC0414 - a fixture
+
+IS_ROOT = os.name == "posix" and os.geteuid() == 0
+needs_permissions = pytest.mark.skipif(
+    os.name != "posix" or (IS_ROOT and not shutil.which("setpriv")), reason="needs a folder that cannot be read"
+)
+
+
+def run_without(mate: Teammate, folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
+    """Run a command that may not read `folder`, even as root."""
+    prefix = ["setpriv", "--bounding-set", "-dac_override,-dac_read_search"] if IS_ROOT else []
+    folder.chmod(0)
+    try:
+        with mate.at_work():
+            env = os.environ | {"CORTEX_RESIDENT": "off"}
+            command = [*prefix, sys.executable, "-m", "cortex", *words]
+            return subprocess.run(command, env=env, capture_output=True, text=True, check=False)
+    finally:
+        folder.chmod(0o700)
+
+
+@needs_permissions
+def test_backup_fails_if_it_cannot_list_the_followed_files(ana: Teammate) -> None:
+    (ana.clone / "notes.md").write_text("Invoices go out on the 3rd.")
+    ana.run("import", "notes.md", "--follow")
+
+    done = run_without(ana, ana.home / ".cortex/cortex.db.followed", "backup", "monday.db")
+
+    assert done.returncode == 3
+    assert "cortex.db.followed" in done.stderr
+    assert not (ana.clone / "monday.db").exists()
