@@ -40,6 +40,22 @@ def test_a_table_reads_alike_however_it_was_saved(tmp_path: Path, text: str) -> 
     assert summarize(write(tmp_path, text, "n.csv")) == NOTES
 
 
+@pytest.mark.parametrize("separator", [";", "\t"])
+def test_commas_in_every_cell_do_not_split_a_table(tmp_path: Path, separator: str) -> None:
+    text = "Name, Vorname;Betrag, EUR\nMeier, Anna;1200,50\nKunz, Bo;80,10\n"
+    path = write(tmp_path, text.replace(";", separator), "n.csv")
+
+    with pytest.raises(Invalid, match="line 1 has 'Name, Vorname', 'Betrag, EUR'"):
+        summarize(path)
+
+
+@pytest.mark.parametrize("text", ["note,tags;;\nShip it,a;;\n", "note,tags\nShip it; pay,a\nPay; ship it,b\n"])
+def test_semicolons_in_every_note_do_not_split_a_table(tmp_path: Path, text: str) -> None:
+    path = write(tmp_path, text, "n.csv")
+
+    assert summarize(path) == summarize(path, separator=",")
+
+
 def test_an_ambiguous_date_needs_the_order(tmp_path: Path) -> None:
     path = write(tmp_path, "date,note\n01/02/2026,x\n")
 

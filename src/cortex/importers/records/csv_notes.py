@@ -66,7 +66,11 @@ def _find_separator(head: str, options: ReadOptions) -> str:
         return declared[1]
     # csv.Sniffer splits `Miete;1200,50` at the comma, and gives up on a title row or on rows of unequal width.
     # CleverCSV needs a compiler on some platforms.
-    ratings = {mark: _rate_rows(_sample_rows(head, mark), options) for mark in "\t;,|" if mark in head}
+    samples = {mark: _sample_rows(head, mark) for mark in "\t;,|" if mark in head}
+    ratings = {mark: _rate_rows(rows, options) for mark, rows in samples.items()}
+    # Cells often contain commas, and a part of `Name, Vorname` may look like a header name.
+    if any(ratings[mark][1] == 1 and tables.count_filled(samples[mark][0]) > 1 for mark in "\t;" if mark in ratings):
+        ratings.pop(",", None)
     best = max(ratings, key=lambda mark: ratings[mark], default=None)
     return best if best is not None and ratings[best] > (0, 0.6) else _NO_SEPARATOR
 
