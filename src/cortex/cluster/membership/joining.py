@@ -26,7 +26,7 @@ from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinClus
 from cortex.ops.context import Context
 from cortex.ops.fields import parse_path
 from cortex.ops.node_state.cluster import JoinToken, MembershipChange
-from cortex.ops.private import earlier_prompts
+from cortex.ops.private import earlier_prompts, personal
 from cortex.settings import Settings
 
 # `join` waits this long for a member that is still starting.
@@ -56,6 +56,7 @@ async def found_cluster(ctx: Context, request: InitCluster) -> list[str]:
             cluster=cluster, size=request.size, first=own.id, entries=(), etcd_endpoints=settings.etcd_endpoints
         )
         roster = empty.add_member(own)
+        await personal.move_owners_facts(ctx)
         notes += await earlier_prompts.move_sessions(ctx)
         notes += await lifecycle.prepare(ctx)
         folder.write_certificates(certificates.make_authority(cluster, parent), own)
@@ -90,6 +91,7 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
         local_address = await asyncio.to_thread(_reach_issuer, request.peers, token)
         join_request, offered = await _propose_entry(ctx.settings, request, token, request.advertise or local_address)
         notes = await _check_etcd(ctx.settings, choose_endpoints(ctx.settings, offered))
+        await personal.move_owners_facts(ctx)
         notes += await earlier_prompts.move_sessions(ctx)
         with tempfile.TemporaryDirectory(prefix="snapshot-", dir=folder.path) as temporary:
             path = Path(temporary) / "votes.db"
