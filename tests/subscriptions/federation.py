@@ -149,7 +149,7 @@ class Federation:
         self.store(publisher, type=self._random.choice(["preference", "preference", "episode"]))
 
     def store_elsewhere(self, publisher: Publisher) -> None:
-        self.store(publisher, project=self._random.choice([OTHER, OTHER, "user"]))
+        self.store(publisher, project=OTHER)
 
     def propose(self, publisher: Publisher) -> None:
         self.store(publisher, by=publisher.writer_key)
