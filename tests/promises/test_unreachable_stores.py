@@ -40,3 +40,45 @@ def test_backup_fails_if_it_cannot_list_the_followed_files(ana: Teammate) -> Non
     assert done.returncode == 3
     assert "cortex.db.followed" in done.stderr
     assert not (ana.clone / "monday.db").exists()
+
+
+@pytest.fixture
+def workspace(ana: Teammate) -> Path:
+    """The folder of a workspace that has recorded a leaked token."""
+    ana.variables["CORTEX_CODE_WORKER"] = "off"
+    ana.store("The office is in Graz")
+    (ana.clone / "pay.py").write_text('TOKEN = "hunter2"\n')
+    ana.run("vfs", "snapshot", "monday")
+    (path,) = ana.home.glob(".cortex/code/*/work.db")
+    return path.parent
+
+
+@needs_permissions
+@pytest.mark.parametrize("locked", [".", ".."])
+def test_unreadable_file_versions_fail_a_backup_and_an_erasure(ana: Teammate, workspace: Path, locked: str) -> None:
+    folder = (workspace / locked).resolve()
+
+    backup = run_without(ana, folder, "backup", "monday.db")
+    erasure = run_without(ana, folder, "forget", "--containing", "hunter2", "--yes")
+
+    assert backup.returncode == 1
+    assert f"cannot read {folder}" in backup.stdout
+    assert erasure.returncode == 3
+    assert f"cannot read {folder}" in erasure.stderr
+
+
+def test_damaged_file_versions_fail_an_erasure(ana: Teammate, workspace: Path) -> None:
+    with (workspace / "work.db").open("r+b") as file:
+        file.write(b"damaged")
+
+    assert "may still have the text" in ana.run("forget", "--containing", "hunter2", "--yes", code=3)
+
+
+@pytest.mark.parametrize("selection", ["--containing zebra", "--containing zebra --all-projects", "--all"])
+def test_erasure_by_filter_needs_the_private_database(ana: Teammate, selection: str) -> None:
+    ana.store("My zebra plan", "--private")
+    shared_ids = [ana.store("The office is in Graz"), ana.store("Invoices go out on the 3rd")]
+    (ana.home / ".cortex/cortex.db.private").rename(ana.home / "away")
+
+    assert "is missing or empty" in ana.run("forget", *selection.split(), "--yes", code=3)
+    ana.run("forget", *shared_ids, "--yes")

@@ -6,18 +6,22 @@ from typing import cast
 from msgspec import Struct, structs
 
 from cortex.base.request_base import Request
+from cortex.base.system.files import refuse_unreadable
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.ops.calls import Backend
 from cortex.ops.erasure.operations import erase
 from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts, ForgottenFacts
 from cortex.ops.erasure.stores import open_client_stores
 from cortex.ops.facts.write import ForgetFact
-from cortex.ops.node_state.code_files import FORGET_VERSIONS, count_workspaces
+from cortex.ops.node_state.code_files import FORGET_VERSIONS, WORK_FILES, count_workspaces
 
 
 async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:
     """Erase facts, and then the file versions on this machine that have the same text or project."""
-    if isinstance(request, ForgetFact) or not _selects_versions(request) or not count_workspaces(backend.settings):
+    if isinstance(request, ForgetFact) or not _selects_versions(request):
+        return await _erase_facts(backend, request)
+    refuse_unreadable(backend.settings.code_folder, WORK_FILES)
+    if not count_workspaces(backend.settings):
         return await _erase_facts(backend, request)
     selector = request.to_selector()
     missing = None
@@ -43,11 +47,8 @@ def _selects_versions(request: BulkErasure) -> bool:
 
 
 async def _erase_facts(backend: Backend, request: ErasureRequest) -> Struct:
-    if not isinstance(request, ForgetFact) and (loss := backend.find_loss()):
-        from cortex.dispatch import missing_private  # a database is rarely lost
-
-        if missing_private.needs_private_database(loss, request.to_selector(), backend.caller.project):
-            raise loss.make_error()
+    if not isinstance(request, ForgetFact) and not request.to_selector().ids and (loss := backend.find_loss()):
+        raise loss.make_error()  # a filter selects private facts too, in any project
     try:
         if backend.local is None:
             with backend.open_copies() as copies:

@@ -13,7 +13,7 @@ from cortex.code.vfs.opening import VersionedTree, open_versions
 from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Invalid, NotFound, Unavailable
 from cortex.git.paths import is_at_or_below
 
 
@@ -44,7 +44,8 @@ def forget_text(ctx: JobContext, job: jobs.ForgetText) -> results.ForgottenVersi
     text = (job.containing or "").casefold()
     contents = 0
     paths: list[str] = []
-    for record in registry.list_workspaces(ctx.settings.folder, for_change=True).workspaces:
+    listed = registry.list_workspaces(ctx.settings.folder, for_change=True)
+    for record in listed.workspaces:
         if job.project not in (None, record.project):
             continue
         with access.use_workspace(ctx, record) as workspace:
@@ -58,6 +59,8 @@ def forget_text(ctx: JobContext, job: jobs.ForgetText) -> results.ForgottenVersi
             if not job.dry_run:
                 ctx.discard(workspace.searcher_key)
                 erase_contents(workspace, blobs)
+    if listed.unreadable and not job.dry_run:
+        raise Unavailable(f"the rest is erased, but a workspace may still have the text: {listed.unreadable[0]}")
     return results.ForgottenVersions(contents=contents, paths=paths, remaining=[], dry_run=job.dry_run)
 
 

@@ -8,9 +8,13 @@ from pathlib import Path
 
 from cortex.base.progress import Progress
 from cortex.base.result import Result
+from cortex.base.system.files import refuse_unreadable
 from cortex.db.connect import Tx
+from cortex.errors import Unavailable
 from cortex.parts import PartSlot
 from cortex.settings import Settings
+
+WORK_FILES = "[!.]*/work.db"
 
 
 class WorkspaceFigures(Result, frozen=True, kw_only=True):
@@ -33,7 +37,7 @@ FORGET_VERSIONS = PartSlot[Callable[[Settings, str | None, str | None, bool], li
 
 
 def count_workspaces(settings: Settings) -> int:
-    return sum(1 for _ in settings.code_folder.glob("[!.]*/work.db"))
+    return sum(1 for _ in settings.code_folder.glob(WORK_FILES))
 
 
 def has_only_code(settings: Settings) -> bool:
@@ -65,6 +69,10 @@ def load_workspace_mover(settings: Settings) -> Callable[[Path, str, str], None]
 
 def add_work_files(settings: Settings, errors: list[str], target: Tx) -> None:
     """Pack the workspace databases into the backup `target`. Append an error for each one that is left out."""
+    try:
+        refuse_unreadable(settings.code_folder, WORK_FILES)
+    except Unavailable as error:
+        errors.append(f"a workspace is not in the backup: {error.message}")
     if not count_workspaces(settings):
         return
     if pack := PACK_WORKSPACES.find():
