@@ -75,11 +75,13 @@ def require_own_text(tx: Tx, person: str | None, fact_ids: Iterable[str]) -> Non
 def _has_others_text(tx: Tx, person: str, fact_id: str) -> bool:
     from cortex.ops.agents import vouching  # imported late: it loads the voting modules
 
-    # A revision that only ends a replaced fact adds no text.
+    # A revision that only ends a fact adds no text.
     entries: Any = tx.execute(
         "SELECT l.origin, r.idx, t.actor FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
         " JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx WHERE r.fact_id = ?"
-        f" AND NOT EXISTS (SELECT 1 FROM revision AS same WHERE {SAME_STATEMENT} AND same.number < r.number)",
+        " AND NOT EXISTS (SELECT 1 FROM revision AS same WHERE same.fact_id = r.fact_id AND same.number < r.number"
+        f" AND ({SAME_STATEMENT} OR (same.content, same.type, same.tags, same.key, same.source, same.meta)"
+        " IS (r.content, r.type, r.tags, r.key, r.source, r.meta)))",
         (fact_id,),
     ).fetchall()
     keys = (find_author_key(tx, origin, idx) for origin, idx, _ in entries)

@@ -44,7 +44,9 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
 
 
 class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
-    """A project after a rename."""
+    """A project after a rename. `admitted` is always 0, because a rename admits no facts."""
+
+    admitted: int = 0
 
 
 def add_summaries[S: ProjectSummary](shared: S, private: ProjectSummary) -> S:
