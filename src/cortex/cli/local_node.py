@@ -10,8 +10,10 @@ from cortex.base.system.agent_shell import list_calling_clients
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.memory.admission.policy import has_reviewed
+from cortex.memory.background import backlog
 from cortex.memory.projects import private_record
 from cortex.ops.operation import Operation, Request
+from cortex.retrieval.embed import choose
 from cortex.server import node_file
 from cortex.settings import Settings, get_default_project
 from cortex.settings.value_types import Secret
@@ -82,6 +84,14 @@ def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool
 
     if may_be_personal(request, settings, "cli", get_default_project(settings, None)):
         return True
-    return settings.private_db.exists() and any(
-        fact.key or fact.replaces for fact in getattr(request, "facts", [request])
-    )
+    facts = getattr(request, "facts", [request])
+    return settings.private_db.exists() and any(fact.key or fact.replaces for fact in facts)
+
+
+def has_foreign_vectors(settings: Settings) -> bool:
+    """Check whether the stored vectors come from another embedder.
+
+    `embed` would replace such vectors, and an import must not trigger that.
+    """
+    with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+        return backlog.find_stored_embedder(tx) not in (None, choose.get_embedder_name(settings))
