@@ -338,21 +338,24 @@ class Team:
             (proposed if "proposed, not admitted" in fact["caveats"] else admitted).add(state)
         return admitted, proposed
 
+    def call(self, name: str, actor: str, route: str, values: dict[str, str]) -> str:
+        if route == "dashboard":
+            is_refused = self.submit_form(actor, *fill(ROWS[name].form, values), values["project"])
+        else:
+            send = {"cli": self.call_by_cli, "mcp": self.call_by_mcp, "rest": self.call_by_rest}[route]
+            is_refused = send(actor, WRITES[name], fill(ROWS[name].fields, values), values["project"])
+        return REFUSED if is_refused else ALLOWED
+
     def observe(self, name: str, actor: str, route: str, policy: str) -> str:
         values = self.prepare(name, policy)
-        project = values["project"]
-        admitted, proposed = self.list_facts(project)
-        if route == "dashboard":
-            is_refused = self.submit_form(actor, *fill(ROWS[name].form, values), project)
-        else:
-            call = {"cli": self.call_by_cli, "mcp": self.call_by_mcp, "rest": self.call_by_rest}[route]
-            is_refused = call(actor, WRITES[name], fill(ROWS[name].fields, values), project)
-        admitted_after, proposed_after = self.list_facts(project)
+        if name not in FACT_ROWS:
+            return self.call(name, actor, route, values)
+        admitted, proposed = self.list_facts(values["project"])
+        reply = self.call(name, actor, route, values)
+        admitted_after, proposed_after = self.list_facts(values["project"])
         if admitted_after != admitted:
             return CHANGED
-        if proposed_after != proposed:
-            return PROPOSED
-        return REFUSED if is_refused else ALLOWED
+        return reply if proposed_after == proposed else PROPOSED
 
 
 def fill(template: Any, values: dict[str, str]) -> Any:
