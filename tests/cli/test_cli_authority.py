@@ -13,7 +13,7 @@ from tests.cli.test_cli_reviewed_files import join_as_maintainer, list_facts, re
 
 import cortex
 from cortex.errors import Conflict, Forbidden
-from cortex.requests import AddPerson, CreateKey, RenameProject, SetProject, StoreFact, StoreUserFact
+from cortex.requests import AddPerson, CreateKey, RenameProject, RevokeKey, SetProject, StoreFact, StoreUserFact
 from nodes import run_server
 
 RULE = "Refunds need the approval of a second person"
@@ -38,6 +38,30 @@ def test_contributor_erases_only_their_own_text(company: Company) -> None:
     assert "someone else wrote" in ben.run("forget", edited, code=1)
     ben.run("forget", own)
     assert list_facts(company) == [("Deploys happen on Monday", []), (RULE, [])]
+
+
+def test_contributors_device_erases_only_their_own_text(company: Company, tmp_path: Path) -> None:
+    rule = company.join("ana").store(RULE)
+    (tmp_path / "tablet").mkdir()
+    tablet = Teammate(tmp_path / "tablet", tmp_path / "tablet")
+    tablet.run("hub", "set", company.server.url, "--key", add_person(company, "eve"))
+    own = tablet.store(NOTE, "--project", SHOP)
+    tablet.run("hub", "sync")
+
+    tablet.run("forget", own)
+    tablet.run("forget", rule)
+
+    assert "someone else wrote" in tablet.run("hub", "sync", code=1)
+    assert list_facts(company) == [(RULE, [])]
+
+
+def test_returning_person_gets_no_more_than_before(company: Company) -> None:
+    company.server.call(AddPerson(person="eve", role="reader", projects=[SHOP]))
+    company.server.call(RevokeKey(id="eve"))
+
+    eve = company.server.call(AddPerson(person="eve"))
+
+    assert (eve.role, eve.projects) == ("reader", [SHOP])
 
 
 def test_maintainers_agent_erases_only_the_maintainers_text(company: Company) -> None:

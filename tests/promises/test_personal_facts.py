@@ -48,6 +48,17 @@ def store_with_key(node: Node, **fields: Any) -> httpx2.Response:
     return httpx2.post(f"{node.url}/v1/facts", json=fields, headers={"Authorization": f"Bearer {node.key}"})
 
 
+def test_import_of_a_database_names_its_private_file(ana: Teammate, tmp_path: Path) -> None:
+    other = str(tmp_path / "other.db")
+    ana.store("Deploys are on Tuesday", "--db", other)
+    ana.store(PERSONAL, "--db", other)
+
+    assert "other.db.private: import that file with --private" in ana.run("import", other)
+
+    ana.run("import", f"{other}.private", "--private", "--all-projects")
+    assert list_personal(ana) == [PERSONAL]
+
+
 def test_colleague_cannot_read_the_hosts_facts(ana: Teammate, node: Node, tmp_path: Path) -> None:
     host = Teammate(node.db.parents[1], ana.clone)
     host.store(PERSONAL)

@@ -11,7 +11,7 @@ import apsw
 import msgspec
 
 from cortex.errors import Invalid
-from cortex.importers.items import Entry, ReadOptions, Skip
+from cortex.importers.items import Entry, Notice, ReadOptions, Skip
 from cortex.importers.memories import sqlite_tables
 from cortex.importers.records import exported_facts, record_items
 from cortex.importers.records.json_records import Record
@@ -39,6 +39,10 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
             yield Skip(_name_fact(fact_id), "it was forgotten", loss=False)
         if list(sqlite_tables.read_table(connection, "vote_tally", "LIMIT 1")):
             yield exported_facts.VOTES_STAY
+    if Path(f"{path}.private").exists():
+        yield Notice(
+            f"its personal and private facts are in {path.name}.private: import that file with --private --all-projects"
+        )
 
 
 def _read_revisions(connection: apsw.Connection) -> Iterator[Record | Skip]:

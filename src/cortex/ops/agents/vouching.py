@@ -77,6 +77,11 @@ def read_caller(tx: Tx, grant: Permissions) -> Holder:
     return holder
 
 
+def is_person(tx: Tx, grant: Permissions) -> bool:
+    """Tell a person from a program or a device. `people add` also gives the holder of an API key a level of trust."""
+    return grant.person_id is not None or read_level(tx, read_caller(tx, grant)) is not None
+
+
 def has_records(tx: Tx) -> bool:
     query = f"SELECT 1 FROM vote_agent WHERE name GLOB '{_PERSON_RECORD}@*' OR name GLOB '{_GROUP_RECORD}@*' LIMIT 1"
     return query_value(tx, query) is not None

@@ -122,9 +122,7 @@ def _protect_app_users(tx: Tx, grant: Permissions) -> Permissions:
         return grant  # a limited caller's reads cost more
     from cortex.ops.agents import vouching  # imported late: it loads the voting modules
 
-    # Programs and devices have API keys too, but `people add` also gives the holder a level of trust.
-    is_person = grant.person_id is not None or vouching.read_level(tx, vouching.read_caller(tx, grant)) is not None
-    return grant.hide_app_users() if is_person else grant
+    return grant.hide_app_users() if vouching.is_person(tx, grant) else grant
 
 
 class KeyAdmission:

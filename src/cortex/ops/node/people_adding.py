@@ -3,7 +3,7 @@
 import shlex
 from typing import Annotated, Literal
 
-from msgspec import Meta, structs
+from msgspec import Meta, json, structs
 
 from cortex.base import limits
 from cortex.base.urls import is_loopback_url
@@ -17,6 +17,7 @@ from cortex.ops.node import api_keys, roles
 from cortex.ops.node.roles import HolderName, KeyHolder, RoleField
 from cortex.ops.node_state import grants
 from cortex.ops.node_state.api_key_expiry import has_expired
+from cortex.ops.node_state.api_key_records import ApiKeyRecord
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Terminal, operation
 from cortex.settings import Settings
 
@@ -45,7 +46,7 @@ class AddPerson(Request[AddedPerson], frozen=True, kw_only=True):
     """Add a person to a server."""
 
     person: HolderName
-    role: RoleField = "contributor"
+    role: RoleField | None = None
     projects: api_keys.Projects = []
     expires: api_keys.Expiry | None = None
     server_url: (
@@ -68,9 +69,14 @@ class AddPerson(Request[AddedPerson], frozen=True, kw_only=True):
             check_url(self.server_url, "server", has_ca=False)
 
 
-def _build_key_request(request: AddPerson) -> api_keys.CreateKey:
-    scopes: list[str] = [roles.ROLE_SCOPES[request.role]]
-    return api_keys.CreateKey(name=request.person, scopes=scopes, projects=request.projects, expires=request.expires)
+def _build_key_request(request: AddPerson, earlier: ApiKeyRecord | None = None) -> api_keys.CreateKey:
+    """By default, a new person contributes to all projects. One who returns gets no more than their `earlier` key."""
+    was_reader = earlier is not None and earlier.scope == "read"
+    scopes: list[str] = [roles.ROLE_SCOPES[request.role or ("reader" if was_reader else "contributor")]]
+    projects = request.projects
+    if not projects and earlier is not None and earlier.projects is not None:
+        projects = json.decode(earlier.projects, type=list[str])
+    return api_keys.CreateKey(name=request.person, scopes=scopes, projects=projects, expires=request.expires)
 
 
 @operation(
@@ -91,15 +97,16 @@ async def add_person(ctx: Context, request: AddPerson) -> AddedPerson:
     """Add a person, and show the command with which they connect.
 
     This creates their API key, which is shown only once, and vouches for them. If only the vouching fails, the exit
-    code is 1. Someone whose key was revoked or has expired gets a new one, and stays the same person.
+    code is 1. The default role is contributor. Someone whose key was revoked or has expired gets a new one, and stays
+    the same person, with their projects. A reader stays a reader.
     """
     name = request.person
-    is_returning = await ctx.database.read(lambda tx: _check_name(tx, name, ctx.now()))
+    earlier = await ctx.database.read(lambda tx: _check_name(tx, name, ctx.now()))
     await trust_people.ask_for_passphrase(ctx)
-    key = await api_keys.create_key(ctx, _build_key_request(request))
+    key = await api_keys.create_key(ctx, _build_key_request(request, earlier))
     notes = list(key.warnings)
-    if is_returning:
-        notes.append(f"{name} had an API key before, and keeps its facts and reputation, but not its role and projects")
+    if earlier is not None:
+        notes.append(f"{name} had an API key before, and keeps its facts and reputation")
     holder = await ctx.database.read(lambda tx: roles.require_holder(tx, name))
     problems = []
     try:
@@ -128,8 +135,8 @@ async def add_person(ctx: Context, request: AddPerson) -> AddedPerson:
     return offer_url(added, _guess_url(ctx.settings), "guess")
 
 
-def _check_name(tx: Tx, name: str, now: str) -> bool:
-    """Raise Conflict unless the name is new or its API keys have ended. Return True in the second case."""
+def _check_name(tx: Tx, name: str, now: str) -> ApiKeyRecord | None:
+    """Raise Conflict unless the name is new or its API keys have ended. Return the last such key."""
     keys = roles.read_keys(tx, name)
     if any(key.revoked_at is None and not has_expired(key.expires_at, now) for key in keys):
         raise Conflict(
@@ -137,13 +144,13 @@ def _check_name(tx: Tx, name: str, now: str) -> bool:
             "to change their role, run `cortex people set`; to replace a lost key, first run `cortex key revoke`",
         )
     if keys:
-        return True
+        return keys[-1]
     if grants.match_person_ids(tx, name):
         raise Conflict(
             f"cannot add {name!r}: they sign in, and an API key would make them a second person",
             "they connect with `cortex connect URL`; if they were removed, run `cortex people allow`",
         )
-    return False
+    return None
 
 
 def _guess_url(settings: Settings) -> str:

@@ -1,4 +1,4 @@
-"""A hub requires the `admin` scope for erasing or retracting many facts, even if the change comes from a device.
+"""A hub requires the `admin` scope for removing many facts or a colleague's, even if a device sends the change.
 
 The hub enforces this, because a device may run any version. A device also checks it first (`facts/selection.py`), so
 that it does not block its own log.
@@ -12,8 +12,12 @@ from typing import Any
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_value
+from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
+from cortex.ops.agents import vouching
+from cortex.ops.facts.authors import require_own_text
+from cortex.ops.permissions import Permissions
 
 # Devices of every version commit a bulk removal in batches of this size. The last batch may hold a single fact.
 FULL_BATCH_FACTS = 250
@@ -31,14 +35,15 @@ _IS_FROM_OTHERS = (
 )
 
 
-def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) -> dict[int, str]:
+def find_bulk_removals(tx: Tx, grant: Permissions, key_name: str, part: LogRange, first_new: int) -> dict[int, str]:
     """Find the entries in a range that need the `admin` scope. Return their positions with the reasons."""
     causes: dict[int, str] = {}
     erased: dict[str | None, str] = {}
     for _, group in itertools.groupby(enumerate(part.leaves[first_new:], first_new), key=lambda item: item[1].batch):
         batch = dict(group)
         earlier = _count_continued(tx, part, min(batch))
-        if (cause := _judge_batch(tx, key_name, batch.values(), earlier)) is not None:
+        cause = _judge_batch(tx, key_name, batch.values(), earlier) or _judge_authors(tx, grant, batch.values())
+        if cause is not None:
             causes |= dict.fromkeys(batch, cause)
             erased |= {leaf.subject: cause for leaf in batch.values() if leaf.kind == "erase"}
     # Also refuse such a fact's earlier revisions. They arrive without text, so accepting them would erase the fact.
@@ -47,6 +52,17 @@ def find_bulk_removals(tx: Tx, key_name: str, part: LogRange, first_new: int) ->
         if subject in erased and query_value(tx, _HAS_TEXT, (json.dumps([subject]), PATTERN)):
             causes[position] = erased[subject]
     return causes
+
+
+def _judge_authors(tx: Tx, grant: Permissions, leaves: Iterable[WireLeaf]) -> str | None:
+    """Keep a person from erasing a colleague's text. A device with a key of its own may be the hub owner's."""
+    erased = [str(leaf.subject) for leaf in leaves if leaf.kind == "erase"]
+    if erased and vouching.is_person(tx, grant):
+        try:
+            require_own_text(tx, grant.erases_only_for, erased)
+        except Forbidden as error:
+            return error.message
+    return None
 
 
 def _count_continued(tx: Tx, part: LogRange, position: int) -> int:

@@ -86,7 +86,7 @@ def _find_causes(tx: Tx, ctx: Context, key_name: str, part: LogRange) -> Iterato
     if size and part.leaves[first_new:] and not _may_extend(tx, key_name, part):
         yield len(part.leaves) - 1, "these entries are not signed by their origin, which belongs to another API key"
     is_trusted = grant.allows("admin") or is_own
-    removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, key_name, part, first_new)
+    removals = {} if is_trusted else bulk_rules.find_bulk_removals(tx, grant, key_name, part, first_new)
     for position, leaf in enumerate(part.leaves[first_new:], first_new):
         if position in removals:
             yield position, removals[position]
