@@ -426,8 +426,10 @@ def test_restore_reports_the_lost_link_to_a_shared_fact() -> None:
 
 def test_restore_reports_that_a_kept_fact_may_have_lost_its_pin() -> None:
     with closing(Sequence()) as sequence:
-        sequence.replay("start(is_client=True); store_personal(); back_up(); relate(); pin(); replace(is_private=True)")
+        sequence.replay("start(is_client=True); store_personal(); back_up()")
         world = sequence.world
+        own = world.memory.store("Indent with tabs", type="preference")
+        world.memory.store("Indent with spaces", replaces=[own.id], private=True)
         world.close_memory()
         destroy_root_page(world.private_db, "transactions")
 
