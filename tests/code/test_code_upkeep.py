@@ -75,6 +75,20 @@ def test_forget_of_other_facts_keeps_file_versions(repository, selection):
     assert has_leak(repository)
 
 
+def test_forget_spares_a_file_that_only_a_fork_has(repository):
+    assert repository.run_cli("init").returncode == 0
+    record_leak(repository)
+    assert repository.run_cli("workspace", "fork", "trial").returncode == 0
+    assert repository.run_cli("vfs", "write", "plan.md", "Rotate hunter2", "--tree", "trial").returncode == 0
+
+    erasure = repository.run_cli("forget", "--containing", "hunter2", "--yes")
+
+    assert erasure.returncode == 1
+    assert "shop: plan.md in trial" in erasure.stdout
+    assert not has_leak(repository)
+    assert "Rotate" in repository.run_cli("vfs", "read", "plan.md", "--tree", "trial").stdout
+
+
 def keep(path, content):
     with closing(work_file.open_work_file(path)) as db:
         work_file.keep_content(db, hash_blob(content, "sha1"), content)

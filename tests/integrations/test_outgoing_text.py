@@ -23,6 +23,7 @@ from cortex.base import limits
 from cortex.base.system import child_process
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Sensitive
+from cortex.memory.prompts.terms import PROMPT_CHARS_MAX
 from cortex.ops.client import screening
 from embedding_server import Server
 
@@ -289,7 +290,7 @@ def test_application_sends_no_secret_to_its_server(laptop, team, call):
 
 def test_server_masks_a_withheld_password_and_its_repeat(laptop, team):
     order = "Ab3dK9xQ2mZ7pL5vR8nT4wY6"
-    messages = [("user", f"{PLANTS[PASSWORD]} for order {order}"), ("assistant", f"I noted {PASSWORD}")]
+    messages = [("user", f"Try {PASSWORD} for order {order}"), ("assistant", PLANTS[PASSWORD])]
 
     with cortex.open(url=team.url, key=team.key.secret) as memory:
         added = memory.for_user("bo").add(messages)
@@ -310,6 +311,42 @@ def test_import_into_a_server_skips_the_same_section_as_a_local_one(laptop, team
 
     assert remote["stored"] == local["stored"] == 1
     assert remote["files"][0]["skips"] == local["files"][0]["skips"]
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "stored"),
+    [
+        ("a.csv", "content,tags\nIt moved <private>for chemotherapy</private>,a\nThe lighthouse is old,b\n", 1),
+        ("a.json", '[{"content": "It moved \\u003cprivate\\u003efor chemotherapy\\u003c/private\\u003e"}]', 0),
+        ("a.md", "# Wifi\n\nThe wifi password is 12345\n\n# Ticket\n\nTicket 123456 is about the lighthouse\n", 1),
+    ],
+)
+def test_upload_withholds_only_the_affected_entries(laptop, team, name, content, stored):
+    (laptop.work / name).write_text(content)
+    laptop.use(CORTEX_URL=team.url, CORTEX_KEY=team.key.secret)
+
+    code, out, _ = drive(["import", name, "--json"])
+
+    assert code == 1
+    assert json.loads(out)["stored"] == stored
+    assert find_words(read_traffic(team), ["chemotherapy", "is 12345"]) == []
+
+
+def test_long_prompt_is_screened_before_it_is_cut(laptop, team):
+    laptop.use(CORTEX_URL=team.url, CORTEX_KEY=team.key.secret)
+    tail = f"{PASSWORD} and the lighthouse ".ljust(PROMPT_CHARS_MAX // 2, ".")
+
+    AgentSession(laptop, "chat").ask(f"{'Fix the harbour. ' * 2000}My password is {tail}")
+
+    assert "lighthouse" in read_traffic(team)
+    assert PASSWORD not in read_traffic(team)
+
+
+def test_programs_revision_is_screened(laptop, team):
+    with cortex.open(url=team.url, key=team.key.secret) as memory, pytest.raises(Sensitive):
+        memory.revise(team.fact.id, content=PLANTS["chemotherapy"])
+
+    assert "chemotherapy" not in read_traffic(team)
 
 
 def test_allowed_secret_reaches_the_server(laptop, team):

@@ -71,7 +71,7 @@ def test_damaged_file_versions_fail_an_erasure(ana: Teammate, workspace: Path) -
     with (workspace / "work.db").open("r+b") as file:
         file.write(b"damaged")
 
-    assert "may still have the text" in ana.run("forget", "--containing", "hunter2", "--yes", code=3)
+    assert "work.db" in ana.run("forget", "--containing", "hunter2", "--yes", code=1)
 
 
 @pytest.mark.parametrize("selection", ["--containing zebra", "--containing zebra --all-projects", "--all"])

@@ -301,7 +301,7 @@ class Client:
             report_target(self._settings, operation)
         if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
-        http_call = http.to_http(operation, request, self._project, is_program=self._face == "python")
+        http_call = http.to_http(operation, request, self._project)
         if any(field.use != "private" for field in file_fields.file_fields(operation.request)):
             if self._sign_in is not None:
                 # Refresh first. A server that rejects an upload may close the connection before we read the reason.

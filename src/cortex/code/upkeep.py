@@ -38,14 +38,17 @@ def list_workspace_names(settings: Settings, project: str) -> list[str]:
 
 
 @code_files.FORGET_VERSIONS.fill
-def forget_versions(settings: Settings, project: str | None, containing: str | None, erases: bool) -> list[str]:
+def forget_versions(
+    settings: Settings, project: str | None, containing: str | None, erases: bool
+) -> code_files.ErasedFiles:
     from cortex.code.jobs import JobCaller  # only an erasure needs the worker
     from cortex.code.vfs.jobs import ForgetText
     from cortex.code.worker.client import CodeClient
 
     job = ForgetText(project=project, containing=containing, dry_run=not erases)
     with closing(CodeClient(settings, may_start=False)) as client:
-        return client.run(job, JobCaller(actor="cortex", project=project or "")).paths
+        result = client.run(job, JobCaller(actor="cortex", project=project or ""))
+    return result.paths, result.remaining
 
 
 @code_files.CHECK_WORKSPACES.fill

@@ -18,7 +18,9 @@ from cortex.ops.node_state.code_files import FORGET_VERSIONS, WORK_FILES, count_
 
 async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:
     """Erase facts, and then the file versions on this machine that have the same text or project."""
-    if isinstance(request, ForgetFact) or not _selects_versions(request):
+    # With CORTEX_URL or --url, the project is the server's, and so are its workspaces.
+    is_elsewhere = backend.settings.url is not None and not backend.settings.is_connection
+    if isinstance(request, ForgetFact) or is_elsewhere or not _selects_versions(request):
         return await _erase_facts(backend, request)
     refuse_unreadable(backend.settings.code_folder, WORK_FILES)
     if not count_workspaces(backend.settings):
@@ -32,10 +34,10 @@ async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:
         result = ForgottenFacts(state="scrubbed" if request.yes else "preview", facts=0, digest="")
     project = None if selector.all_projects else selector.project or backend.caller.project
     forget = FORGET_VERSIONS.require("erase file versions")
-    files = await asyncio.to_thread(forget, backend.settings, project, selector.containing, request.yes)
-    if missing and not files:
+    files, left = await asyncio.to_thread(forget, backend.settings, project, selector.containing, request.yes)
+    if missing and not (files or left):
         raise missing
-    return structs.replace(result, file_versions=files)
+    return structs.replace(result, file_versions=files, file_versions_left=left)
 
 
 def _selects_versions(request: BulkErasure) -> bool:

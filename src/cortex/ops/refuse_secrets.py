@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 from msgspec import Meta, Struct, json, structs
 
 from cortex.base import limits
-from cortex.base.sensitive import credentials, personal
+from cortex.base.sensitive import credentials, personal, private_tags
 from cortex.base.sensitive.match import Locate, Match, describe_place
 from cortex.errors import Sensitive
 from cortex.memory.model import Fact, RevisionContent
@@ -63,11 +63,11 @@ def check_secrets(
             continue
         if not allow_secret and _find_secrets(text):
             _check_field(new, name, text, locate)
+        if not allow_secret and "<" in text and not ctx.settings.is_private_file:
+            _check_private_tags(new, name, text, locate)
         if matches := personal.find(text):
             findings += [f"{name}: {_describe_match(text, one)}" for one in matches]
     if not allow_secret:
-        if "content" in names and "<" in new.content and not ctx.settings.is_private_file:
-            _check_private_tags(new, locate)
         check_identifier("project's name", new.project, _SECRET_HINT)
         _check_actor(ctx.caller.actor)
     if findings and ctx.settings.store_personal == "refuse":
@@ -86,18 +86,18 @@ def _check_field(new: RevisionContent, name: str, text: str, locate: Locate) -> 
     _refuse_matches(name, text, secrets, _SECRET_HINT, locate)
 
 
-def _check_private_tags(new: RevisionContent, locate: Locate) -> None:
-    from cortex.base.sensitive import private_tags  # imported late: few texts have a tag
-    from cortex.memory.facts import fact_secrets
+def _check_private_tags(new: RevisionContent, name: str, text: str, locate: Locate) -> None:
+    from cortex.memory.facts import fact_secrets  # imported late: few texts have a tag
 
     if not fact_secrets.is_application_data(new.project, new.type, new.thread):
         hint = f"leave it out, or store the fact with `private`{TO_ALLOW}"
-        _refuse_matches("content", new.content, private_tags.find(new.content), hint, locate)
+        _refuse_matches(name, text, private_tags.find(text), hint, locate)
 
 
 def check_reason(reason: str | None, *, allow_secret: bool) -> None:
     if reason is not None and not allow_secret:
         refuse_secret("reason", reason, _SECRET_HINT)
+        _refuse_matches("reason", reason, private_tags.find(reason), f"leave it out{TO_ALLOW}")
 
 
 def check_agent(name: str) -> None:

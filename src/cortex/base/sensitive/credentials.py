@@ -110,7 +110,7 @@ _TRANSLATED_VALUE = compile_lazily(
     r"[ \t]{0,4}+(?P<quote>[\"'`„“「]|«\s?)?(?P<value>[A-Za-z0-9+/_=.-]{16,256}+)(?![(\[])"
 )
 # "PASS" is also a test's result: in a table, where a label would begin its row, and before the name of a test.
-_TEST_RESULT = compile_lazily(r"(?:\bPASS|[^\s|] *\| *(?i:pass))(?= *\|)|\bPASS(?=[:*]+ +(?i:test))")
+_TEST_RESULT = compile_lazily(r"(?:\bPASS|[^\s|] *\| *(?i:pass))(?= *\|)|\bPASS(?=[:*]+ +(?:Test|test_|tests?[/.\s]))")
 _CELL_CHARS_MAX = 80
 # Every reportable value contains a digit, irregular capitals or an inner symbol.
 _SECRET_HINT = compile_lazily(r"[0-9]|[a-z][A-Z]|[!#$%^&*?~|+]\w")

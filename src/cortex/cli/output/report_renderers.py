@@ -101,6 +101,9 @@ def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> 
     if isinstance(result, ForgottenFacts) and result.file_versions:
         yield f"file versions {'to erase' if result.state == 'preview' else 'erased'} (the files on disk stay):"
         yield from (f"  {one_line(name)}" for name in result.file_versions)
+    if isinstance(result, ForgottenFacts) and result.file_versions_left:
+        yield "these may be the only copies, and stay until you run `cortex vfs forget` or `cortex workspace delete`:"
+        yield from (f"  {one_line(name)}" for name in result.file_versions_left)
     if result.note:
         yield one_line(result.note)
 

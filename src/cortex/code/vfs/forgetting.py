@@ -1,6 +1,7 @@
 """Erasing stored content from the workspace database, the index and their write-ahead logs."""
 
 from collections import defaultdict
+from collections.abc import Iterator
 
 import apsw
 
@@ -13,7 +14,7 @@ from cortex.code.vfs.opening import VersionedTree, open_versions
 from cortex.code.workspaces import access, registry
 from cortex.code.workspaces.workspace import Workspace
 from cortex.db.connect import Tx
-from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.errors import Invalid, NotFound
 from cortex.git.paths import is_at_or_below
 
 
@@ -44,6 +45,7 @@ def forget_text(ctx: JobContext, job: jobs.ForgetText) -> results.ForgottenVersi
     text = (job.containing or "").casefold()
     contents = 0
     paths: list[str] = []
+    remaining: list[str] = []
     listed = registry.list_workspaces(ctx.settings.folder, for_change=True)
     for record in listed.workspaces:
         if job.project not in (None, record.project):
@@ -51,17 +53,28 @@ def forget_text(ctx: JobContext, job: jobs.ForgetText) -> results.ForgottenVersi
         with access.use_workspace(ctx, record) as workspace:
             db = workspace.work_db
             blobs = {blob for blob in work_file.list_contents(db) if not text or text in _read_folded(db, blob)}
-            if not blobs:
-                continue
+            only_copies = {(blob, name) for blob, name in _list_stored_files(workspace) if blob in blobs}
+            remaining += sorted(f"{record.name}: {name}" for _, name in only_copies)
+            blobs -= {blob for blob, _ in only_copies}
             contents += len(blobs)
             names = {path for blob, path in db.execute("SELECT DISTINCT oid, path FROM version") if blob in blobs}
-            paths += [f"{record.name}: {name}" for name in sorted(names) or ["stored trees"]]
-            if not job.dry_run:
+            if blobs:
+                paths += [f"{record.name}: {name}" for name in sorted(names) or ["earlier files"]]
+            if blobs and not job.dry_run:
                 ctx.discard(workspace.searcher_key)
                 erase_contents(workspace, blobs)
-    if listed.unreadable and not job.dry_run:
-        raise Unavailable(f"the rest is erased, but a workspace may still have the text: {listed.unreadable[0]}")
-    return results.ForgottenVersions(contents=contents, paths=paths, remaining=[], dry_run=job.dry_run)
+    remaining += listed.unreadable
+    return results.ForgottenVersions(contents=contents, paths=paths, remaining=remaining, dry_run=job.dry_run)
+
+
+def _list_stored_files(workspace: Workspace) -> Iterator[tuple[str, str]]:
+    """Yield the blob and the name of each current file of a fork or a snapshot. It may exist nowhere else."""
+    db = workspace.work_db
+    for tree in rows.list_trees(db):
+        if tree.kind != "disk":
+            blobs = {path: entry.blob for path, entry in workspace.store.read_listing(tree.base).items()}
+            blobs.update(db.execute("SELECT path, oid FROM version WHERE tree = ? ORDER BY number", (tree.id,)))
+            yield from ((blob, f"{path} in {tree.name}") for path, blob in blobs.items())
 
 
 def _read_folded(db: Tx, blob: str) -> str:

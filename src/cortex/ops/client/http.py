@@ -33,17 +33,15 @@ class HttpCall:
         return self.method in {"GET", "DELETE"}
 
 
-def to_http(operation: Operation, request: Struct, project: str = "", *, is_program: bool = False) -> HttpCall:
+def to_http(operation: Operation, request: Struct, project: str = "") -> HttpCall:
     """Screen `request`, and encode it as an HTTP call. Raises Invalid if the operation has no HTTP route.
 
-    `project` is the caller's default, and `is_program` is true for the Python API.
+    `project` is the caller's default.
     """
     plain = _drop_defaults(request, msgspec.to_builtins(request, enc_hook=encode_custom))
     fields = {name: value for name, value in plain.items() if value is not None}
     if operation.order != "home":  # A server's own workspace needs its files as they are.
-        # Only the server knows whether the fact that a program revises is an application's.
-        for_application = "prefix" in request.__struct_fields__ or (is_program and "id" in fields)
-        fields = screen_fields(fields, project, for_application=for_application)
+        screen_fields(fields, project, for_application="prefix" in request.__struct_fields__)
     if operation.effect == "read" and fields.get("meta") == {}:
         del fields["meta"]  # An older server would refuse even an empty filter.
     method, _, path = _choose_route(operation, fields).partition(" ")

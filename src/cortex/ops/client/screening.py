@@ -21,37 +21,38 @@ LABEL_FIELDS = frozenset({"source", "key", "thread", "tags", "type", "meta"})
 LIST_FIELDS = frozenset({"facts", "files", "votes"})
 
 
-def screen_fields(fields: dict[str, Any], project: str, *, for_application: bool) -> dict[str, Any]:
-    """Return a request's fields as they may be sent. `project` is the caller's default."""
+def screen_fields(fields: dict[str, Any], project: str, *, for_application: bool) -> None:
+    """Replace the fields of a request with what may be sent. `project` is the caller's default."""
     if fields.get("allow_secret"):
-        return fields
-    return _screen_object(fields, project, {}, for_application=for_application)
-
-
-def _screen_object(
-    fields: dict[str, Any], project: str, known: dict[str, str], *, for_application: bool
-) -> dict[str, Any]:
+        return
     project = fields.get("project") or project
-    has_ids = for_application or is_application_data(project, fields.get("type") or "", fields.get("thread"))
-    kind: outgoing.Kind = "application data" if has_ids else "fact"
-    is_stored = "id" in fields or not TEXT_FIELDS.isdisjoint(fields)
-    screened = dict(fields)
-    for name, value in fields.items():
+    items = []
+    for item in (fields, *(item for name in LIST_FIELDS for item in fields.get(name, ()))):
+        is_data = is_application_data(item.get("project") or project, item.get("type") or "", item.get("thread"))
+        items.append((item, for_application or is_data))
+    # One message may have a secret without the words that reveal it in another.
+    known: dict[str, str] = {}
+    for item, is_data in items:
+        known.update(_list_secrets([item[name] for name in TEXT_FIELDS & item.keys()], has_ids=is_data))
+    for item, is_data in items:
+        _screen_item(item, known, is_data=is_data)
+
+
+def _screen_item(item: dict[str, Any], known: dict[str, str], *, is_data: bool) -> None:
+    kind: outgoing.Kind = "application data" if is_data else "fact"
+    is_stored = "id" in item or not TEXT_FIELDS.isdisjoint(item)
+    for name, value in item.items():
         if name in SEARCH_FIELDS and isinstance(value, str):
-            screened[name] = outgoing.screen(value, "search", has_ids=has_ids)
-        elif name in LIST_FIELDS:
-            screened[name] = [_screen_object(item, project, known, for_application=for_application) for item in value]
+            item[name] = outgoing.screen(value, "search", has_ids=is_data)
         elif name in TEXT_FIELDS:
-            known.update(_list_secrets(value, has_ids=has_ids))
-            screened[name] = _screen_value(value, kind, known, has_ids=has_ids)
+            item[name] = _screen_value(value, kind, known, has_ids=is_data)
         elif name == "meta" and is_stored:
             # A member's name can be the only sign of a secret. A server refuses the object whatever its shape.
             text = msgspec.json.encode(value).decode()
-            if (safe := outgoing.screen(text, "application data", has_ids=True)) != text:
-                screened[name] = {"meta": safe}
+            if (safe := outgoing.screen(text, kind, has_ids=True)) != text:
+                item[name] = {"meta": safe}
         elif name in LABEL_FIELDS and is_stored:
-            screened[name] = _screen_value(value, "application data", {}, has_ids=has_ids or name != "source")
-    return screened
+            item[name] = _screen_value(value, kind, {}, has_ids=is_data or name != "source")
 
 
 def _screen_value(value: object, kind: outgoing.Kind, known: dict[str, str], *, has_ids: bool) -> object:
@@ -65,7 +66,6 @@ def _screen_value(value: object, kind: outgoing.Kind, known: dict[str, str], *, 
 
 
 def _list_secrets(value: object, *, has_ids: bool) -> Iterator[tuple[str, str]]:
-    """Yield each secret with its kind. A reply may repeat it without the words that reveal it."""
     if isinstance(value, str):
         for match in credentials.find_recognisable(value) if has_ids else credentials.find(value):
             if is_distinctive(secret := value[match.start : match.end]):

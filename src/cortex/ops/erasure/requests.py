@@ -36,11 +36,14 @@ class ForgottenFacts(Result, frozen=True, kw_only=True):
     unscrubbed: Unscrubbed = 0
     messages: HiddenMessages = []
     file_versions: Annotated[list[str], Meta(description="Files whose recorded versions are selected too.")] = []
+    file_versions_left: Annotated[
+        list[str], Meta(description="Current files of forks and snapshots, and damaged workspaces, which are spared.")
+    ] = []
 
     @property
     def exit_code(self) -> int:
-        """1 if a server may still have an uploaded copy, or a receipt file the reason of a vote."""
-        return 1 if self.reasons_left or self.servers_left else 0
+        """1 if a server may still have an uploaded copy, a receipt file the reason of a vote, or a file the text."""
+        return 1 if self.reasons_left or self.servers_left or self.file_versions_left else 0
 
 
 class ForgetTagged(Request[ForgottenFacts], frozen=True, kw_only=True):

@@ -32,8 +32,10 @@ MOVE_WORKSPACES = PartSlot[Callable[[Path, str, str], None]]("workspaces")
 CHECK_WORKSPACES = PartSlot[Callable[[Settings, Progress], str]]("workspaces")
 PACK_WORKSPACES = PartSlot[Callable[[Path, Tx], list[str]]]("workspaces")
 LIST_SESSION_PARENTS = PartSlot[Callable[[Path], list[tuple[Path, Path]]]]("workspaces")
-# Takes a project (None for all), a text (None for any) and whether to erase. Returns the files that had such versions.
-FORGET_VERSIONS = PartSlot[Callable[[Settings, str | None, str | None, bool], list[str]]]("workspaces")
+# The files whose versions were erased, and those that still have the text.
+type ErasedFiles = tuple[list[str], list[str]]
+# Takes a project (None for all), a text (None for any), and whether to erase or only to look.
+FORGET_VERSIONS = PartSlot[Callable[[Settings, str | None, str | None, bool], ErasedFiles]]("workspaces")
 
 
 def count_workspaces(settings: Settings) -> int:
