@@ -9,6 +9,10 @@ QUICK_SEEDS = range(3)
 SOAK_ACTIONS = 10_000
 
 SCRIPTS = {
+    "an upload that a colleague has edited does not return with a disconnect": """
+        start(bo='connected', layout='.cortex/team'); store(at='ana/shop'); connect(at='ana/shop', has_pattern=True)
+        connect(at='bo/shop', has_pattern=True); revise(recent=2, at='bo/personal'); disconnect(at='ana/shop')
+    """,
     "a device returns the text of a hosted client's preference when it ends it": """
         start(bo='device'); store_preference(at='ana/second', project='stock', by='hosted'); store(at='bo/shop')
         store_as_agent(at='bo/shop', replaces='shared'); store_as_agent(at='bo/shop', project='stock', replaces='shared')

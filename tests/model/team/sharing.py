@@ -192,7 +192,17 @@ def disconnect(world: TeamWorld, at: str) -> None:
     desk = world.enter(at)
     person = world.person
     require(person.role == "connected" and desk.project in person.bindings)
+    server = desk.project.server
+    withdrawn = [
+        note
+        for note in world.notes
+        if note.was_uploaded and person.bindings.get(note.project) is server
+        if note.copies.get(person.local) not in (None, note.copies.get(server.name))
+    ]
+    require(not (withdrawn and server.outage))  # the result would depend on the time of the last check
     world.run_command("disconnect", *desk.connect_options)
+    for note in withdrawn:
+        del note.copies[person.local]
     check_requests(world)
     desk.clone.has_adopted = False
     person.bindings = {project: each for project, each in person.bindings.items() if each is not desk.project.server}
