@@ -1551,7 +1551,8 @@ class Methods:
         """Add a person, and show the command with which they connect.
 
         This creates their API key, which is shown only once, and vouches for them. If only the vouching fails, the exit
-        code is 1. Someone whose key was revoked or has expired gets a new one, and stays the same person.
+        code is 1. The default role is contributor. Someone whose key was revoked or has expired gets a new one, and
+        stays the same person, with their projects. A reader stays a reader.
         """
         return await self.call(AddPerson(**_drop_unset(locals())))
 
@@ -1704,8 +1705,8 @@ class Methods:
     ) -> HubStatus:
         """Sync this machine with a server, called the hub.
 
-        Both then have all shared facts. On a new device, personal facts (the project `user`) and episodes first move to
-        a private database that never syncs. The result lists the projects that will leave this machine. The API key is
+        Both then have all shared facts. Personal facts (the project `user`) and a new device's episodes stay in a
+        private database that never syncs. The result lists the projects that will leave this machine. The API key is
         saved next to the database. The hub does not have to be reachable yet.
         """
         return await self.call(SetHub(**_drop_unset(locals())))
@@ -1731,11 +1732,13 @@ class Methods:
         """
         return await self.call(UnsetHub(**_drop_unset(locals())))
 
-    async def enable_private(self, *, episodes: Literal["private", "shared"] | None = None) -> PrivateFile:
-        """Keep personal facts on this machine.
+    async def enable_private(
+        self, *, episodes: Literal["private", "shared"] | None = None, share_user: bool | None = None
+    ) -> PrivateFile:
+        """Choose whether personal facts and episodes stay on this machine.
 
-        Moves the project `user` to a private database that never syncs. The first `hub set` does this automatically. It
-        is safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
+        The project `user` is private unless you pass `share_user`, and running this without it ends that choice. It is
+        safe to run again, even after an interruption. If the private database was lost, it starts an empty one.
         """
         return await self.call(EnablePrivate(**_drop_unset(locals())))
 

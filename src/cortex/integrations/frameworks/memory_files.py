@@ -145,6 +145,7 @@ class MemoryFiles:
             after = change(before)
             request = ReviseFact(
                 id=fact.id,
+                type=fact.type,  # It tells the screen for a server that the text may have ids.
                 if_revision=fact.revision,
                 allow_secret=self._connection.allow_secret,
                 **_encode_file(parts, after),

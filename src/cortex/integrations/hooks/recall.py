@@ -325,7 +325,7 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
     from cortex.memory.prompts import terms
     from cortex.memory.prompts.corrections import add_remote  # the start hook needs none of them
 
-    prompt = terms.shorten_prompt(_strip_markup(_drop_own_briefing(event)))
+    prompt = _shorten(_strip_markup(_drop_own_briefing(event)))
     if not (config.recall_prompt_tokens and has_memory(config)):
         return []
     if not terms.extract_request(prompt):
@@ -554,9 +554,18 @@ def _strip_markup(prompt: str) -> str:
     if "<" not in prompt and not prompt.lstrip().startswith(("/", "$")):
         return prompt
     from cortex.importers.transcripts import private_text  # few prompts need its patterns
-    from cortex.memory.prompts import terms
 
-    return private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
+    return private_text.strip_wrappers(_shorten(private_text.split_private(prompt)[0]))
+
+
+def _shorten(prompt: str) -> str:
+    from cortex.memory.prompts import terms  # the start hook does not need it
+
+    if len(prompt) > terms.PROMPT_CHARS_MAX:  # The cut could separate a secret from the words that reveal it.
+        from cortex.base import outgoing  # few prompts are this long
+
+        prompt = outgoing.screen(terms.shorten_prompt(prompt, 2 * terms.PROMPT_CHARS_MAX), "search")
+    return terms.shorten_prompt(prompt)
 
 
 def _select_with_unsaved(files: HookFiles, event: Event, query: HookQuery, unsaved: QueuedFolders) -> HookFacts:
