@@ -87,7 +87,7 @@ NAME_FIELDS = """
     read_projects receipts received recorded_at refused repeats replaces repository scopes separator server_url session
     sheets shown since subject_kind target ticket timezone token types unread url user user_prefix valid_until vote
     where without without_documents without_tag
-""".split()
+"""
 
 
 def list_text_fields(kind, name=""):
@@ -110,7 +110,7 @@ def test_every_operation_that_sends_text_has_a_row():
     for operation in BY_REQUEST.values():
         if operation.http and operation.order != "home":
             fields = list_text_fields(inspect.type_info(operation.request))
-            assert fields - screened - screening.LABEL_FIELDS - set(NAME_FIELDS) == set(), operation.name
+            assert fields - screened - screening.LABEL_FIELDS - set(NAME_FIELDS.split()) == set(), operation.name
             if fields & screened:
                 sending.add(operation.name)
 
