@@ -512,7 +512,7 @@ def test_refused_large_upload_reports_the_reason(node: Node, home: Path) -> None
     (home / "large.txt").write_bytes(b"# Large\n\nIt is.\n" * (1 << 20))
 
     with cortex.open(node.url, key="ctx_none") as memory, pytest.raises(cortex.Unauthenticated):
-        memory.import_files(["large.txt"])
+        memory.import_files(["large.txt"], project="work")
 
 
 def test_progress_shows_upload_and_waiting(node: Node, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -521,7 +521,7 @@ def test_progress_shows_upload_and_waiting(node: Node, home: Path, monkeypatch: 
     seen: list[tuple[int, int, str]] = []
 
     with cortex.open(node.url, key=node.key, progress=lambda *told: seen.append(told)) as memory:
-        memory.import_files(["notes.md"])
+        memory.import_files(["notes.md"], project="work")
 
     assert [told for told in seen if told[1]] == [(16, 16, "sending notes.md")]
     assert (0, 0, f"waiting for {node.url.removeprefix('http://')}") in seen

@@ -1,7 +1,6 @@
 """The code for systems without inotify, a kernel limit on memory, or Linux's way to report a hang-up."""
 
 import os
-import select
 import socket
 import sys
 from contextlib import closing
@@ -58,17 +57,15 @@ def test_macos_gets_a_full_sync_if_the_disk_has_one(
 
 @needs_posix
 @pytest.mark.parametrize("kind", ["pipe", "socket"])
-@pytest.mark.parametrize("side", ["input", "output"])
-def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPatch, kind: str, side: str) -> None:
+def test_a_hang_up_is_seen_by_a_poll_for_readiness(monkeypatch: pytest.MonkeyPatch, kind: str) -> None:
     monkeypatch.setattr(descriptors, "_REPORTS_HANG_UP_ALONE", False)
     reading, writing = os.pipe() if kind == "pipe" else (end.detach() for end in socket.socketpair())
     os.write(writing, b"unread\n")
-    own, other, event = (reading, writing, select.POLLIN) if side == "input" else (writing, reading, select.POLLOUT)
 
-    before = descriptors._wait_for_hang_up(own, event, 0)
-    os.close(other)
-    after = descriptors._wait_for_hang_up(own, event, 0)
-    os.close(own)
+    before = descriptors._wait_for_hang_up(writing)
+    os.close(reading)
+    after = descriptors._wait_for_hang_up(writing)
+    os.close(writing)
 
     assert before is False
     assert after is True
