@@ -104,11 +104,13 @@ def test_disconnect_revives_nothing_that_the_team_removed(company, is_reachable)
         ben.run("recall")
         company.server.stop_serving()
 
-    report = ben.run("disconnect")
+    report = ben.run("disconnect", code=0 if is_reachable else 1)
 
     assert [fact["content"] for fact in ben.ask("list")["facts"]] == [OLD]
     assert not has_text(ben, "zebrafinch")
     assert ("may include facts that the team has recently removed" in report) != is_reachable
+    assert "erased or ended on this machine: 2" in report
+    assert "nothing was deleted" not in report
 
 
 def test_ended_copy_is_not_uploaded_again(company):
@@ -288,15 +290,15 @@ def test_contributors_repeat_changes_nothing_in_a_reviewed_project(company):
     assert (repeat["revision"], repeat["repeated_at"], repeat["caveats"]) == (1, None, [])
 
 
-def test_contributor_who_forgets_an_admitted_value_revives_none(company):
+def test_contributor_cannot_forget_an_admitted_value_that_replaced_another(company):
     company.server.store(OLD, project=SHOP, key="invoices")
     ben = company.join("ben")
     fact_id = ben.store(NEW, "--key", "invoices")
     company.server.call(SetProject(project=SHOP, admit="reviewed", yes=True))
 
-    ben.run("forget", fact_id)
+    assert "has replaced another" in ben.run("forget", fact_id, code=1)
 
-    assert list_texts(company) == []
+    assert list_texts(company) == [NEW]
 
 
 def test_lost_proposal_keeps_its_key_and_what_it_replaces(company):

@@ -191,6 +191,28 @@ def test_author_may_erase_their_own_text_after_its_admission(team):
     assert team.site.texts() == [RULE]
 
 
+@pytest.mark.parametrize("by_key", [True, False])
+def test_author_cannot_remove_a_rule_by_erasing_its_correction(team, by_key):
+    stored = team.ben.store(WRONG, key="invoices.old") if by_key else team.ben.store(WRONG, replaces=[team.rule.id])
+    team.decide(stored.id)
+
+    with pytest.raises(Forbidden, match="has replaced another"):
+        team.ben.forget(stored.id)
+
+    assert list_briefed(team.cy) == {WRONG}
+
+
+def test_receipt_says_how_to_restore_the_previous_value(team):
+    old = team.ana.store("Retries are 3", key="retries", project=WIKI)
+    new = team.ben.store("Retries are 7", key="retries", project=WIKI)
+
+    note = team.ben.forget(new.id).note
+
+    assert f"stays ended ({old.id[-8:]}). To restore it: `cortex revise ID --clear valid_until`" in note
+    team.ben.revise(old.id, clear=["valid_until"])
+    assert [fact.id for fact in team.ben.list_facts(project=WIKI)] == [old.id]
+
+
 def test_own_preference_from_before_the_policy_needs_no_review(team):
     wiki = team.open("ben", project=WIKI)
     kept, dropped = (wiki.store(text, type="preference") for text in ("I like tabs", "I like short answers"))

@@ -8,6 +8,7 @@ import pytest
 
 import cortex
 from cortex.client.client import Client
+from cortex.ops.facts.read import FactPage, ListFacts
 
 LESSON = "The root cause was a stale lock file in the cache folder."
 
@@ -44,13 +45,13 @@ def test_an_interrupted_forget_still_cleans_this_machine(home, shared_node, erro
         assert find_traces(home) == []
 
 
-def test_deleting_the_private_project_sends_nothing(home, shared_node):
+def test_deleting_the_private_project_only_lists_the_servers_facts(home, shared_node):
     with open_with_lesson(home, shared_node, "user") as memory:
         assert find_traces(home)
 
-        with mock.patch.object(Client, "send_request") as send:
+        with mock.patch.object(Client, "send_request", return_value=FactPage(facts=[], next=None)) as send:
             receipt = memory.delete_project("user", yes=True)
 
-        send.assert_not_called()
+        assert {type(call.args[0]) for call in send.call_args_list} == {ListFacts}
         assert receipt.state == "scrubbed"
         assert find_traces(home) == []

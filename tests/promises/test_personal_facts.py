@@ -105,6 +105,81 @@ def test_share_user_sends_earlier_facts_but_not_those_marked_private(ana: Teamma
     assert len(list_personal(ana)) == 3
 
 
+def test_share_user_says_that_it_erases_histories(ana: Teammate) -> None:
+    ana.run("revise", ana.store("I prefer long answers"), PERSONAL)
+    output = ana.run("private", "enable", "--share-user")
+    assert "shared 1 fact of `user` under new ids, and erased any earlier revisions" in output
+
+
+@pytest.mark.parametrize("is_retracted", [False, True])
+def test_erasure_in_user_names_what_the_server_still_has(ana: Teammate, node: Node, is_retracted: bool) -> None:
+    ana.run("private", "enable", "--share-user", "--db", str(node.db))
+    other_id = store_with_key(node, content="My editor is vim", project="user").json()["id"]
+    connect(ana, node, "client")
+    ana.run("private", "enable", "--share-user")
+    fact_id = ana.store("My shell is fish", "--project", "user")
+    if is_retracted:
+        ana.run("retract", fact_id)
+    ana.run("private", "enable")
+    ana.store("I cook fish on Fridays", "--project", "user")
+    forget = ("forget", "--containing", "FISH", "--project", "user")
+
+    for options in (["--yes"], ["--yes"], []):
+        output = ana.run(*forget, *options, code=1)
+        assert fact_id[-8:] in output
+        assert other_id[-8:] not in output
+        assert list_personal(ana) == []
+
+    ana.run("forget", fact_id)
+    ana.run(*forget, "--yes")
+    assert not has_text(node.db, "fish")
+    assert has_text(node.db, "vim")
+
+
+@pytest.mark.slow
+def test_full_export_after_an_upgrade_has_no_note(ana: Teammate) -> None:
+    run_earlier(ana, "store", PERSONAL)
+    ana.store("Deploys are on Tuesday")
+    ana.run("forget", "--containing", "migraines", "--project", "user", "--yes")
+    assert "note:" not in ana.run("export", "--all-projects")
+
+
+def test_full_export_says_that_it_omits_shared_user_facts(ana: Teammate, node: Node) -> None:
+    host = Teammate(node.db.parents[1], ana.clone)
+    host.run("private", "enable", "--share-user")
+    ana.run("hub", "set", node.url, "--key", node.key, "--share-user")
+    host.store(PERSONAL)
+    sync(ana)
+    ana.run("private", "enable")
+
+    assert "left out the shared database's `user` facts" in ana.run("export", "--all-projects")
+
+
+def test_mixed_batch_that_replaces_a_private_fact_stores_nothing(ana: Teammate) -> None:
+    old_id = ana.store("I drink coffee", "--project", "user")
+    ana.store("I drink tea", "--project", "user", "--replaces", old_id)
+    facts = [
+        {"content": "Deploys are on Tuesday"},
+        {"content": "I drink mate", "project": "user", "replaces": [old_id]},
+    ]
+
+    assert "store it separately" in ana.run("store-batch", json.dumps(facts), code=2)
+
+    assert not is_shared(ana, "Tuesday")
+
+
+def test_move_out_of_user_says_how_to_share(ana: Teammate) -> None:
+    moved = ana.ask("revise", ana.store(PERSONAL), "--project", "shop")
+    assert f"To share it, run `cortex private share {moved['id'][-8:]}`." in moved["notes"]
+
+
+def test_forget_names_the_original_of_a_fact_that_moved_into_user(ana: Teammate) -> None:
+    original_id = ana.store("Deploys are on Tuesday")
+    moved_id = ana.ask("revise", original_id, "--project", "user")["id"]
+
+    assert f"Also erased: 1 other version ({original_id[-8:]})" in ana.run("forget", moved_id)
+
+
 @pytest.mark.slow
 def test_upgrade_moves_histories_and_survives_a_restore(ana: Teammate, tmp_path: Path) -> None:
     fact_id = run_earlier(ana, "store", "I prefer long answers", "--tag", "style")["id"]

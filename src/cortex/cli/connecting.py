@@ -153,7 +153,7 @@ def _read_documents(settings: Settings, connection: Connection) -> None:
 def _describe_admin_scope(connection: Connection) -> Iterator[str]:
     if connection.scope != "admin":
         return
-    yield "warning: your agents get the scope admin too, with which they can erase the team's facts in bulk"
+    yield "warning: your agents act as contributors, but an agent that hides that it is one gets your scope admin"
     if connection.is_sign_in:
         yield f"to drop it, run `cortex connect {connection.url} --no-admin`"
     else:
@@ -163,9 +163,10 @@ def _describe_admin_scope(connection: Connection) -> Iterator[str]:
 def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
     settings = ignore_connections(_load_local(options).settings)
     notes: list[str] = []
-    removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects), notes))
+    problems: list[str] = []
+    removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects), notes, problems))
     notes += [note for each, aliases in removed.items() for note in _describe_renames(each, aliases)]
-    problems = binding.revoke_unused(settings, list(removed))
+    problems += binding.revoke_unused(settings, list(removed))
     notes += problems
     exit_code = exit_codes.REFUSED if problems else exit_codes.DONE
     if options.json:
@@ -174,8 +175,8 @@ def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
         terminal.say_json(msgspec.json.encode(result).decode())
         return exit_code
     lines = [f"disconnected {', '.join(each.projects)} from {each.url}" for each in removed]
-    lines.append("nothing was deleted: the server keeps the team's facts, including those that you stored or uploaded")
-    lines.append(f"you see your private facts and those from before you connected; new facts go to {settings.db}")
+    lines.append(f"the team's facts and its edits of yours stay on the server; new facts go to {settings.db}")
+    lines.append("you see your private and earlier facts, except uploads that were forgotten, retracted or changed")
     terminal.say(map(terminal.one_line, [*lines, *notes]))
     return exit_code
 

@@ -200,7 +200,7 @@ def disconnect(world: TeamWorld, at: str) -> None:
         if note.copies.get(person.local) not in (None, note.copies.get(server.name))
     ]
     require(not (withdrawn and server.outage))  # the result would depend on the time of the last check
-    world.run_command("disconnect", *desk.connect_options)
+    world.run_command("disconnect", *desk.connect_options, exit_codes=(0, 1) if server.outage else (0,))
     for note in withdrawn:
         del note.copies[person.local]
     check_requests(world)

@@ -57,8 +57,8 @@ def connect(
 def disconnect(ctx: click.Context, projects: tuple[str, ...]) -> int:
     """Keep this project's memory on this machine again.
 
-    Deletes no fact. The server keeps the team's facts, and you see those that you had before you connected. A
-    sign-in is revoked with its last project.
+    The server keeps the team's facts. You see those that you had before you connected, except uploads that the team
+    has forgotten, retracted or changed. A sign-in is revoked with its last project.
     """
     from cortex.cli import connecting  # imported here, so that the help starts fast
 

@@ -19,6 +19,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.importers.following import sources
 from cortex.ingest import renames
 from cortex.memory.projects import hidden_facts, project_aliases, projects
+from cortex.memory.versions.versions import is_current
 from cortex.ops.context import Context
 from cortex.ops.private import enable
 from cortex.settings import Settings, get_default_project, known_folders, load
@@ -119,12 +120,12 @@ async def _include_renewed(settings: Settings, connection: Connection, *, drops_
 
 
 async def disconnect_projects(
-    settings: Settings, patterns: Sequence[str], notes: list[str]
+    settings: Settings, patterns: Sequence[str], notes: list[str], problems: list[str]
 ) -> dict[Connection, dict[str, str]]:
     """Unbind the projects that the patterns cover, and follow their files locally.
 
     Return the removed bindings, each with the aliases of the projects that keep their new name. Append to `notes`
-    what is left of their servers.
+    what is left of their servers, and to `problems` the checks that failed.
     """
     aliases = {}
     with _lock_connecting(settings):
@@ -144,13 +145,22 @@ async def disconnect_projects(
                 await handover.remove_source(remote, source)
         for connection in removed:
             check = partial(_check_before_leaving, settings, connection)
-            if record.get(connection.url, ServerUploads()).links and (problem := (await check()).problem):
-                notes.append(f"your uploads may include facts that the team has recently removed: {problem}")
+            links = record.get(connection.url, ServerUploads()).links
+            if links and (problem := (await check()).problem):
+                problems.append(f"your uploads may include facts that the team has recently removed: {problem}")
+            if links and settings.db.exists() and (count := await _count_ended(settings, list(links))):
+                notes.append(f"uploads to {connection.url} that are erased or ended on this machine: {count}")
             notes += await addresses.leave_server(settings, connection, _remove_patterns(listed, patterns), check)
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")
         return aliases
+
+
+async def _count_ended(settings: Settings, fact_ids: list[str]) -> int:
+    with closing(open_routed_app(settings, face="cli")) as app:
+        ctx = app.context
+        return await ctx.database.read(lambda tx: sum(not is_current(tx, one, ctx.now()) for one in fact_ids))
 
 
 def revoke_unused(settings: Settings, connections: Sequence[Connection]) -> list[str]:

@@ -17,8 +17,9 @@ from cortex.memory.admission.writers import ProjectWriter
 from cortex.memory.facts import lookup, marks, pins, team
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate import audience
+from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
-from cortex.memory.versions.replacements import REPLACED_BY
+from cortex.memory.versions import replacements, versions
 
 # A suggestion for the review changes no fact, and the other marks only extend an erasure.
 _HARMLESS_MARKS = (PROPOSAL, FOLLOWS_MOVES, SHARED_AGAIN)
@@ -93,7 +94,7 @@ def _may_change(tx: Tx, entry: PendingEntry, person: str) -> bool:
     is_replaced_preference = after.valid_until is not None and proposals.is_private_to(tx, after, person)
     if is_replaced_preference and proposals.read_proposed(after.meta) is None:
         return bool(tx.execute(_WRITTEN, (entry.placed.rev,)).get[1])
-    return _is_proposal_by(after, person, {REPLACED_BY, *(before.meta or ())})
+    return _is_proposal_by(after, person, {replacements.REPLACED_BY, *(before.meta or ())})
 
 
 def _is_proposal_by(fact: Fact, person: str, allowed_keys: set[str]) -> bool:
@@ -108,7 +109,7 @@ def _read_revision(tx: Tx, rev: str | None) -> Fact:
     return lookup.get_revision(tx, tx.execute("SELECT id FROM revision WHERE rev = ?", (rev,)).get)
 
 
-def require_erasable(tx: Tx, writer: ProjectWriter, fact_ids: Sequence[str]) -> None:
+def require_erasable(tx: Tx, writer: ProjectWriter, fact_ids: Sequence[str], now: str) -> None:
     """Raise Forbidden unless the caller may erase these facts. Authors may erase their own text, even if admitted."""
     if writer.is_maintainer:
         return
@@ -121,7 +122,11 @@ def require_erasable(tx: Tx, writer: ProjectWriter, fact_ids: Sequence[str]) -> 
         is_from_file = team.is_team_fact(tx, fact_id) or any(map(_is_from_file, history))
         if is_from_file or any(audience.find_author(tx, fact) != person for fact in history):
             raise _refuse(f"{action}, whose text is not only yours", history[-1].project, _TO_OBJECT)
-        if writer.is_model and not proposals.is_private_to(tx, history[-1], person):
+        is_admitted = not proposals.is_private_to(tx, history[-1], person)
+        olds = versions.list_outdated(tx, [fact_id], now) or replacements.list_predecessors(tx, history[-1], EVERYWHERE)
+        if is_admitted and olds and versions.is_current(tx, fact_id, now):  # the project would have neither rule
+            raise _refuse(f"{action}, which has replaced another", history[-1].project, _TO_OBJECT)
+        if writer.is_model and is_admitted:
             raise _refuse(action, history[-1].project, "its author can run `cortex forget` in a terminal")
 
 

@@ -1,6 +1,7 @@
 """Plans an erasure: which facts of which stores it covers, and in what order. Planning changes nothing."""
 
 import asyncio
+import sys
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
@@ -9,7 +10,7 @@ from pathlib import Path
 from msgspec import Struct, field, structs
 
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, NotFound
+from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.memory.erasure.erasure import select_unerased
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.captured import CapturedLesson, SharedLesson
@@ -18,10 +19,11 @@ from cortex.memory.versions import histories, moves
 from cortex.ops.erasure import report
 from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
 from cortex.ops.erasure.stores import LocalStore, Part, ServerPart, Store, Stores
-from cortex.ops.facts import private_ids, selection
+from cortex.ops.facts import private_ids, selection, server_facts
+from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node_state.code_files import list_workspace_names
-from cortex.settings.project_detection import check_name
+from cortex.settings.project_detection import USER, check_name
 
 
 class Erasure(Struct):
@@ -57,6 +59,7 @@ async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
         erasure = Erasure(stores, await _plan_statement(stores, request.id))
         if isinstance(named := erasure.parts[0], ServerPart):
             named.request = request
+        erasure.outcome.versions += {one for part in erasure.parts[1:] for one in part.ids}.difference(named.ids)
     else:
         erasure = await _plan_bulk(stores, request)
     if isinstance(request, ForgetFact | ForgetFacts):
@@ -108,6 +111,9 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         outcome.sessions = await asyncio.to_thread(_select_sessions, stores, selector)
     hint = report.advise_on_empty_project(outcome)
     targets = await _split_request(stores, request)
+    is_private = all(store is stores.private for store, _ in targets)
+    skips_server = is_private and stores.client and not selector.ids
+    outcome.uploads_left = await _find_user_facts(stores, selector.containing or "") if skips_server else {}
     for store, own_request in targets:
         try:
             erasure.parts.append(await store.plan_bulk(own_request))
@@ -127,16 +133,28 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
     erasure.parts = [part for part in erasure.parts if part.ids]
     if isinstance(request, DeleteProject):
         erasure.deleted_project = check_name(request.name)
-        if not erasure.parts:
+        if not (erasure.parts or outcome.uploads_left):
             raise NotFound(f"unknown project {erasure.deleted_project!r}", hint)
     ids = [fact_id for part in erasure.parts for fact_id in part.ids]
     if not request.yes:
         await _record_preview(erasure, set(ids))
-    elif isinstance(stores.shared, LocalStore) and all(store is stores.private for store, _ in targets):
+    elif isinstance(stores.shared, LocalStore) and is_private:
         # The copies come first, because only the private facts tell them from other people's `user` facts.
         copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=ids))
         erasure.parts[:0] = await _plan_hub_copies(stores.shared, copies, follows_moves=erasure.follows_moves)
     return erasure
+
+
+async def _find_user_facts(stores: Stores, text: str) -> dict[str, list[str]]:
+    """Name the server's `user` facts that may have a text, without sending it. They may be anyone's, so they stay."""
+    listings = (ListFacts(project=USER, every=True), ListFacts(project=USER, retracted=True))
+    try:
+        pages = [await server_facts.fetch_facts(stores.shared.run, listing, sys.maxsize) for listing in listings]
+    except CortexError as error:  # the private facts are erased anyway
+        return {} if isinstance(error, Forbidden) else {str(stores.settings.url): []}
+    facts = [fact for page in pages for fact in page.facts]
+    ids = [one.id for one in facts if one.revision > 1 or text.casefold() in f"{one.content} {one!r}".casefold()]
+    return {str(stores.settings.url): ids} if ids else {}
 
 
 def _name_project(stores: Stores, selector: selection.FactSelector) -> str:

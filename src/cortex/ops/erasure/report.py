@@ -183,7 +183,7 @@ def describe_erased_copy(outcome: ErasureOutcome) -> Iterator[str]:
 
 
 def advise_on_empty_project(outcome: ErasureOutcome) -> str:
-    return " ".join(_describe_workspaces(outcome)) or "`cortex projects` lists them"
+    return " ".join(_describe_remains(outcome)) or "`cortex projects` lists them"
 
 
 def _fill[R: (ForgetReceipt, ForgottenFacts)](result: R, outcome: ErasureOutcome, sentences: Iterable[str]) -> R:
@@ -191,7 +191,7 @@ def _fill[R: (ForgetReceipt, ForgottenFacts)](result: R, outcome: ErasureOutcome
     sources: list[ErasurePlan | ForgetReceipt | ForgottenFacts] = [*servers, *outcome.plans]
     return structs.replace(
         result,
-        note=" ".join(_merge(filter(None, sentences), _describe_workspaces(outcome))),
+        note=" ".join(_merge(filter(None, sentences), _describe_remains(outcome))),
         confirmed=_merge(outcome.confirmed, *(receipt.confirmed for receipt in servers)),
         unconfirmed=_merge(outcome.unconfirmed, *(receipt.unconfirmed for receipt in servers)),
         reasons_left=bool(outcome.receipt_failures) or any(receipt.reasons_left for receipt in servers),
@@ -230,6 +230,8 @@ def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.has_team_file:
         yield f"The text was shared in {team.TEAM_FOLDER}, so delete its file too; {team.HISTORY_NOTE}."
     yield from _describe_plans(outcome, "Also erased:")
+    if ended := _format_ids(_drop_erased(outcome, _merge(*(plan.outdated for plan in outcome.plans)))):
+        yield f"The key's previous value stays ended ({ended}). To restore it: `cortex revise ID --clear valid_until`."
     yield from describe_hidden(_merge(outcome.hidden_messages))
     yield from outcome.unselected
     yield from _describe_traces(outcome)
@@ -292,9 +294,6 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
 def _describe_server(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.local_copies:
         yield f"This includes the local copies from before the upload ({_format_ids(outcome.local_copies)})."
-    for url, fact_ids in outcome.uploads_left.items():
-        named = f" as {_format_ids(fact_ids)}" if fact_ids else ""
-        yield f"The server {url} may still have the uploaded text{named}: forget it while the project is connected."
     if outcome.has_older_server:
         yield (
             "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current "
@@ -340,7 +339,10 @@ def _describe_peers(outcome: ErasureOutcome) -> Iterator[str]:
         yield f"Not erased on {', '.join(names)}: its API key is revoked or has expired, so it keeps its copy."
 
 
-def _describe_workspaces(outcome: ErasureOutcome) -> Iterator[str]:
+def _describe_remains(outcome: ErasureOutcome) -> Iterator[str]:
+    for url, fact_ids in outcome.uploads_left.items():
+        named = f" as {_format_ids(fact_ids)}" if fact_ids else ""
+        yield f"The server {url} may still have the uploaded text{named}: forget it while the project is connected."
     for name in outcome.workspaces:
         yield f"Stored file versions remain until you run `cortex workspace delete {shlex.quote(name)} --force`."
 

@@ -121,12 +121,13 @@ class LocalStore(Struct, eq=False):
         plan = plan._replace(follows_moves=follows_moves, spared=visible, has_hidden_spared=len(visible) < len(spared))
         patterns = find_citing_patterns(tx, plan.erased, reach)
         # Refuse before anything changes. Each transaction checks again, since a colleague may write meanwhile.
-        require_writable(tx, self.ctx.caller.grant, [*plan.erased, *patterns, *plan.shadowed])
+        changed = [*plan.erased, *patterns, *plan.shadowed]
+        require_writable(tx, self.ctx.caller.grant, changed)
         require_own_text(tx, self.ctx.caller.grant.erases_only_for, [*plan.erased, *patterns])
         if has_reviewed(tx):
             from cortex.memory.admission.guard import require_erasable  # most databases have only open projects
 
-            require_erasable(tx, self.ctx.caller.describe_writer(), [*plan.erased, *patterns, *plan.shadowed])
+            require_erasable(tx, self.ctx.caller.describe_writer(), changed, self.ctx.now())
         return LocalPart(
             self, role, plan.erased, plan.text, plan.projects, plan.first_recorded_at, selected, plan, patterns
         )

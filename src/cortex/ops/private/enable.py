@@ -66,15 +66,18 @@ async def make_user_private(ctx: Context, hub_heads: Mapping[str, str] | None) -
     return PrivateFile(path=path, moved=moved, copied=copied, notes=notes)
 
 
-async def share_user(ctx: Context) -> None:
-    """Make `user` a shared project, with the facts that were private only because it was."""
+async def share_user(ctx: Context) -> list[str]:
+    """Make `user` a shared project, with the facts that were private only because it was. Return notes."""
     if ctx.private.exists():
         await moving.set_switches(ctx.settings, await ctx.private.open(), keeps_user=False)
     else:
         await asyncio.to_thread(private_record.update_record, ctx.settings, keeps_user=False)
+    shared = []
     for fact_id in await list_shareable(ctx):
         with suppress(Conflict):  # its key has a newer value
-            await ctx.call(SharePrivate(ids=[fact_id]))
+            shared += (await ctx.call(SharePrivate(ids=[fact_id]))).facts
+    note = f"shared {format_count(len(shared), 'fact')} of `user` under new ids, and erased any earlier revisions"
+    return [note] if shared else []
 
 
 async def list_shareable(ctx: Context) -> list[str]:

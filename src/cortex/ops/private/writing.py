@@ -116,7 +116,9 @@ async def _store_private(both: BothFiles, request: StoreFact, olds: list[FactVie
 async def move(both: BothFiles, request: MoveFact) -> StoredFact:
     """Move a fact within its database. Only `private share` publishes a private fact."""
     if await both.resolve_private(request.id):
-        return _note_private(await unshared.drop_deferred(both, await both.private(request)))
+        fact = _note_private(await unshared.drop_deferred(both, await both.private(request)))
+        hint = f"To share it, run `cortex private share {shorten_id(fact.id)}`."
+        return fact if fact.project == USER else add_notes(fact, [hint])
     if both.is_private_project(request.project):
         raise Invalid(
             f"cannot move the shared fact {request.id}: the project `user` is private",
@@ -213,13 +215,13 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     parts: dict[bool, list[NewFact]] = {False: [], True: []}
     for fact, is_private in zip(request.facts, places, strict=True):
         parts[is_private].append(fact)
-    for is_private, facts in parts.items():
-        await _check_replaced(both, facts, is_private=is_private)
+    if any(fact.replaces for fact in parts[True]):  # it could fail after the shared facts are stored
+        raise Invalid("a private fact cannot replace another in a batch with shared facts", "store it separately")
+    await _check_replaced(both, parts[False], is_private=False)
     results = {}
     for is_private, facts in parts.items():
-        if facts:
-            batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
-            results[is_private] = iter(batch.facts)
+        batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
+        results[is_private] = iter(batch.facts)
     stored = [next(results[is_private]) for is_private in places]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)

@@ -158,11 +158,10 @@ async def _place_user(
 ) -> list[str]:
     if makes_private:
         return (await enable.make_user_private(ctx, hub_heads)).notes
-    if request.share_user:
-        await enable.share_user(ctx)
+    notes = await enable.share_user(ctx) if request.share_user else []
     if private_record.keeps_user(ctx.settings):
         return ["`user` facts stay on this machine"]
-    return ["every project is shared, including `user`"]
+    return ["every project is shared, including `user`", *notes]
 
 
 def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | None:
@@ -436,8 +435,8 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
         return enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.FRESH_NOTE, note])
     hub_heads = await _read_hub_heads(ctx)
     if request.share_user:
-        await enable.share_user(ctx)
-        result = enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.SHARED_NOTE])
+        shared = await enable.share_user(ctx)
+        result = enable.PrivateFile(path=str(ctx.settings.private_db), notes=[enable.SHARED_NOTE, *shared])
     else:
         result = await enable.make_user_private(ctx, hub_heads)
     notes = [*result.notes, *([enable.FRESH_NOTE] if was_lost else [])]

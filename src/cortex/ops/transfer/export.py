@@ -18,6 +18,7 @@ from cortex.memory.gate import gated, pages, sources, validity
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
+from cortex.memory.projects import projects
 from cortex.memory.review import exporting
 from cortex.memory.versions import histories
 from cortex.ops import fields
@@ -131,11 +132,15 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
         else:
             raise Invalid("the export has no destination", "pass `output`")
         reports_retracted = not (request.history or request.nests_retired() or request.believed_only)
+        omits_user = ctx.hides_user and request.all_projects and projects.has_facts(tx, "user")
         return ExportReport(
             facts=count,
             path=path,
             omitted_retracted=count_retracted(tx, filters) if reports_retracted else 0,
-            only_project=filters.projects[0] if filters.projects and request.project is None else None,
+            only_project=filters.projects[0]
+            if filters.projects and not (request.project or request.all_projects)
+            else None,
+            notes=["left out the shared database's `user` facts; an API key can export them"] if omits_user else [],
         )
 
     return await ctx.database.read(write)
