@@ -265,8 +265,8 @@ class StoredFacts(Result, frozen=True, kw_only=True):
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     """Store several facts in one transaction.
 
-    If one fact is invalid, none is stored and the error names it. Private facts in a batch with shared ones, such as
-    those of `user`, take a second transaction and cannot replace facts.
+    If one fact is invalid, none is stored and the error names it. In a batch with shared facts, private ones take a
+    second transaction, and those of `user` cannot replace facts.
     """
     if request.private:
         _refuse_private(ctx)

@@ -215,9 +215,10 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
     parts: dict[bool, list[NewFact]] = {False: [], True: []}
     for fact, is_private in zip(request.facts, places, strict=True):
         parts[is_private].append(fact)
-    if any(fact.replaces for fact in parts[True]):  # it could fail after the shared facts are stored
-        raise Invalid("a private fact cannot replace another in a batch with shared facts", "store it separately")
-    await _check_replaced(both, parts[False], is_private=False)
+    if any(fact.replaces and both.is_private_project(fact.project) for fact in parts[True]):  # it could fail last
+        raise Invalid("a `user` fact cannot replace another in a batch with shared facts", "store it separately")
+    for is_private, facts in parts.items():
+        await _check_replaced(both, facts, is_private=is_private)
     results = {}
     for is_private, facts in parts.items():
         batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
