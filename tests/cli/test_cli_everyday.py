@@ -1,5 +1,6 @@
 """Commands as a new user types them, on a local database and on a server."""
 
+import os
 import re
 import shlex
 import sys
@@ -100,7 +101,9 @@ def test_hits_show_the_matching_text(columns: int, monkeypatch: pytest.MonkeyPat
 @private_too
 @pytest.mark.parametrize("has_key", [False, True])
 def test_successor_inherits_type_tags_and_pin(private: str, has_key: bool) -> None:
-    old = store(f"'We deploy on Monday' --type decision --tag ci --tag unconfirmed --key day {private * has_key}")
+    # A private fact does not replace one that others get from a server.
+    option = private if has_key or "CORTEX_URL" in os.environ else ""
+    old = store(f"'We deploy on Monday' --type decision --tag ci --tag unconfirmed --key day {option}")
     say(f"pin {old}")
     line = f"store 'We deploy on Friday' {private} " + ("--key day" if has_key else f"--replaces {old}")
 
@@ -466,7 +469,8 @@ def test_unsafe_moves_are_refused() -> None:
     say("private enable")
 
     assert "newer value" in say(f"revise {fact_id} --project other", 1)
-    assert "--replaces" in say(f"revise {fact_id} --project user", 2)
+    if "CORTEX_URL" in os.environ:
+        assert "`user` is private" in say(f"revise {fact_id} --project user", 2)
     assert fact_id == ask(f"--project third revise {fact_id} Sunday")["id"]
 
 

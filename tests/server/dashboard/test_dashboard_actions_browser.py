@@ -59,7 +59,7 @@ def test_a_fact_is_added_and_edited_from_the_keyboard_on_a_phone(desk: Desk) -> 
 @pytest.mark.parametrize("scripts", [True, False])
 def test_a_fact_is_pinned_replaced_retracted_and_forgotten(desk: Desk, scripts: bool) -> None:
     old = desk.store(f"Parcels take nine days {MARKUP}", type="decision")
-    page = desk.open_page(f"/facts/{old}", "write", java_script_enabled=scripts)
+    page = desk.open_page(f"/facts/{old}", java_script_enabled=scripts)
 
     click(page, "Pin", "Pinned")
     assert desk.show(old)["pinned"]
