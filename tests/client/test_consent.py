@@ -83,7 +83,7 @@ def test_connect_describes_the_scope_of_an_api_key(ana, server):
     _, as_admin = ana.run("connect", server.url, "--key", server.make_key(name="root", scopes=["admin"]))
     _, as_reader = ana.run("connect", server.url, "--key", server.make_key(name="guest", scopes=["read"]))
 
-    assert "your agents get the scope admin" in as_admin
+    assert "an agent that hides that it is one" in as_admin
     assert "--role contributor" in as_admin
     assert "Markdown documents" not in as_reader
 

@@ -117,6 +117,17 @@ def test_private_conversations_stay_private(
     assert b"Build passed" in (tmp_path / "data" / "a.db").read_bytes()
 
 
+@pytest.mark.parametrize("name", ["ops", DAY])
+def test_a_channel_outside_its_export_is_private(export: Path, tmp_path: Path, name: str) -> None:
+    shutil.copytree(export / "ops", tmp_path / "ops")
+
+    with cortex.open(tmp_path / "data" / "a.db", home=tmp_path / "home", embedder_kind="none") as memory:
+        assert memory.import_files([str(tmp_path / name)]).complete
+        assert "CI: Build passed" in [fact.content for fact in memory.list_facts()]
+
+    assert b"Build passed" not in (tmp_path / "data" / "a.db").read_bytes()
+
+
 def test_a_log_with_similar_keys_is_not_slack(memory: Memory, export: Path) -> None:
     (export / DAY).write_text('[{"type": "message", "ts": 1704196800, "text": "Disk full"}]')
 

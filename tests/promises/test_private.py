@@ -121,6 +121,8 @@ def sharing_everything(mate: Teammate) -> Iterator[None]:
         )
         patch.setattr(sharing, "can_be_pushed", lambda _: False)
         patch.setattr(privacy, "find_ignored", lambda *_: [])
+        patch.setattr(privacy, "is_personal", lambda *_: False)
+        patch.setattr(privacy, "is_untracked_local", lambda _: False)
         discover(mate)
         yield
         if (mate.home / ".cortex/cortex.db.hub").exists():
@@ -232,6 +234,47 @@ def test_ignored_file_is_private(ana: Teammate, node: Node, role: str, options: 
     assert not has_text(node.db, f"{word} diary")
     assert not has_text(node.db, f"{word} plan")
     assert len(ana.list_texts()) == 3
+
+
+@on_both
+@pytest.mark.parametrize(
+    ("file", "words"),
+    [
+        (f"shop/{LOCAL}", [LOCAL]),
+        (f"shop/{LOCAL}", [LOCAL, "--follow"]),
+        (f"shop/docs/{LOCAL}", ["docs"]),
+        (".claude/CLAUDE.md", ["../.claude/CLAUDE.md"]),
+        (".claude/CLAUDE.md", ["../.claude/CLAUDE.md", "--follow"]),
+        (".claude/rules/mine.md", ["../.claude/rules", "--follow"]),
+    ],
+)
+def test_named_personal_file_is_private(
+    ana: Teammate, node: Node, role: str, file: str, words: list[str], word: str
+) -> None:
+    connect(ana, node, role)
+    write(ana.clone / ".gitignore", "")
+    write(ana.home / file, f"My sandbox is {word}.")
+    ana.run("import", *words)
+    sync(ana)
+    assert not has_text(node.db, word)
+    assert ana.list_texts() == [f"My sandbox is {word}."]
+
+
+def test_tracked_local_file_is_shared(ana: Teammate) -> None:
+    ana.git("add", "-f", str(write(ana.clone / "docs" / LOCAL, "Use tabs.")))
+    ana.run("import", f"docs/{LOCAL}")
+    assert is_shared(ana, "Use tabs")
+
+
+@pytest.mark.parametrize("has_untracked", [False, True])
+def test_tracked_file_in_an_ignored_folder_is_shared(ana: Teammate, *, has_untracked: bool) -> None:
+    write(ana.clone / ".gitignore", "notes/\n")
+    ana.git("add", "-f", str(write(ana.clone / "notes/build.md", "Use tabs.")))
+    if has_untracked:
+        write(ana.clone / "notes/diary.md", "Dear diary.")
+    ana.run("import", "notes")
+    assert is_shared(ana, "Use tabs") != has_untracked
+    assert not is_shared(ana, "Dear diary")
 
 
 @on_both

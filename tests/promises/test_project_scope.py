@@ -9,6 +9,7 @@ from tests.cli.teams import Teammate
 from tests.integrations.homes import Home
 
 from cortex.memory.facts.personal_preferences import is_for_all_projects
+from nodes import run_server
 
 
 def clone(folder: Path, name: str, url: str) -> Teammate:
@@ -28,6 +29,39 @@ def test_same_name_on_another_host_needs_consent(tmp_path: Path) -> None:
     assert "git.one.example" in other.run("recall", code=1)
     assert "infra" in other.run("config", "allow")
     assert "Argo" in other.run("recall")
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_pattern_binds_no_repository_on_another_host(tmp_path: Path, *, has_file: bool) -> None:
+    shop = clone(tmp_path, "shop", "https://git.one.example/acme/shop")
+    payroll = clone(tmp_path, "payroll", "https://git.two.example/acme/payroll")
+    if has_file:
+        (payroll.clone / ".cortex.toml").write_text('project = "acme/payroll"\n')
+    (tmp_path / "server").mkdir()
+    with run_server(tmp_path / "server") as node:
+        key = shop.ask("key", "create", "--name", "ana", "--scopes", "write", "--db", str(node.db))["secret"]
+        shop.run("connect", node.url, "--key", key, "--projects", "acme/*", "--yes")
+
+        payroll.run("search", "salaries", "--project", "mine")
+        assert "git.one.example" in payroll.run("store", "Salaries are paid on Fridays", code=1)
+        assert "is off in this folder" in json.dumps(payroll.start_session("one"))
+        clone(tmp_path, "api", "git@git.one.example:acme/api.git").store("The API is versioned")
+        clone(tmp_path, "blog", "https://git.two.example/ana/blog").store("Posts are in Markdown")
+        payroll.run("config", "allow")
+        payroll.store("Salaries are paid on Fridays")
+
+
+def test_other_host_can_run_commands_that_do_not_use_the_name(tmp_path: Path) -> None:
+    clone(tmp_path, "first", "https://git.one.example/platform/infra").store("Deploys go through Argo")
+    other = clone(tmp_path, "other", "git@work-alias:platform/infra.git")
+
+    for words in (["status"], ["doctor"], ["config", "show"]):
+        assert "SSH alias" in other.run(*words)
+    assert "Argo" not in other.run("--project", "mine", "list")
+    other.store("Mine uses Flux", "--project", "mine")
+    assert "Flux" in other.run("--project", "mine", "list")
+    assert ".cortex.toml" not in json.dumps(other.start_session("one"))
+    assert "git.one.example" in other.run("recall", code=1)
 
 
 def test_other_host_can_choose_its_own_project(tmp_path: Path) -> None:

@@ -105,7 +105,7 @@ def test_admin_gets_the_admin_scope_only_on_request(ana, node, identity):
     refusal = ana.run("project", "delete", "acme/depot", "--yes", exit_code=1)
     assert f"`cortex connect {node.url} --admin`" in refusal
 
-    assert "your agents get the scope admin" in ana.run("connect", node.url, "--admin", "--yes")
+    assert "an agent that hides that it is one" in ana.run("connect", node.url, "--admin", "--yes")
 
     ana.run("project", "delete", "acme/depot", "--yes")
     assert "scope admin in all projects" in ana.run("doctor")

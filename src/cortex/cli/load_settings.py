@@ -20,12 +20,14 @@ def load(
     is_installed: bool = False,
     accepts_postgres: bool = False,
     operation: DeclaredPlace | None = None,
+    fallback_project: str | None = None,
 ) -> settings.Loaded:
     """Load the settings and print any warnings to standard error.
 
     `options` maps setting names to the command's own option and its value. With `file`, the command needs a local
     database, so raise Invalid if the settings specify a server. `--db` turns connections off, unless the command
-    `is_installed` in an AI tool, where the flag only locates the user's memory.
+    `is_installed` in an AI tool, where the flag only locates the user's memory. If the folder's own project needs
+    consent, a command that can do without it uses `fallback_project`.
     """
     if "url" in global_options.flags and "db" in global_options.flags:
         raise Invalid("cannot combine --db with --url", "pass only one of them")
@@ -34,11 +36,15 @@ def load(
     accepts_postgres = accepts_postgres or global_options.has_user
     try:
         loaded = settings.resolve(flags=flags, written=origins, accepts_postgres=accepts_postgres)
-    except Forbidden as error:  # The repository's config names a project that needs the user's consent.
+    except Forbidden as error:  # The repository's project needs the user's consent.
         question = f"{terminal.one_line(error.message)}.\nLet this repository read and write that project?"
-        if global_options.json or not (terminal.is_interactive() and terminal.confirm(question)):
+        if fallback_project is not None:
+            terminal.note([terminal.one_line(f"warning: using {fallback_project!r}: {error.message}; {error.hint}")])
+            flags["project"] = fallback_project
+            origins["project"] = "fallback"
+        elif global_options.json or not (terminal.is_interactive() and terminal.confirm(question)):
             raise
-        loaded = settings.resolve(flags=flags, written=origins, consents=True)
+        loaded = settings.resolve(flags=flags, written=origins, consents=fallback_project is None)
     if "db" in flags and not is_installed:
         loaded = structs.replace(loaded, settings=structs.replace(loaded.settings, follows_connections=False))
     if file:

@@ -66,10 +66,11 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
     request.check()  # validate first, so that an invalid request does not create a database
     stream = _Stream()
     needs_no_file = operation.terminal.accepts_postgres or request.opens(operation.file) == "unused"
-    loaded = load(options, accepts_postgres=needs_no_file, operation=operation)
+    named = getattr(request, "project", None)
+    loaded = load(options, accepts_postgres=needs_no_file, operation=operation, fallback_project=named)
     settings = loaded.settings
     admit_operation(settings, operation, request)
-    if named := getattr(request, "project", None):
+    if named:
         from cortex.settings import project_consent  # most commands name no project
 
         project_consent.release_project(structs.replace(settings, project=named), get_current_folder())

@@ -102,7 +102,7 @@ class StatusCommand(OperationCommand):
         return self.send(self.read(ctx), options)
 
     def send(self, data: dict[str, object], options: Globals) -> int:
-        settings = load(options, accepts_postgres=True).settings
+        settings = load(options, accepts_postgres=True, fallback_project=USER).settings
         admit_operation(settings, self.operation, ReadStatus())
         if settings.postgres_url is not None:
             return _print_postgres(call_operation(settings, ReadStatus()), options)

@@ -257,7 +257,7 @@ def find_vanished_documents(
             is_discoverable = name in followed or (classify_path(within.as_posix()) is not None and not is_left_out)
             places = [tree / within for tree in trees]
         else:
-            is_discoverable = _is_user_file(path, here.home)
+            is_discoverable = is_user_file(path, here.home)
             places = [path]
         if is_discoverable and (str(path) in reasons or all(map(files.is_missing, places))):
             vanished[name] = path
@@ -367,7 +367,7 @@ def _find_user_files(home: Path, kind: str, client: str, pattern: str, project: 
         yield Discovered(path=path, kind=kind, format="markdown", project=project)
 
 
-def _is_user_file(path: Path, home: Path) -> bool:
+def is_user_file(path: Path, home: Path) -> bool:
     return path.parent == _find_moved_notes(home) or any(
         # In fnmatch, `*` also matches slashes.
         fnmatchcase(

@@ -1,7 +1,7 @@
 """The privacy rule for files, which applies to every way in.
 
 - A file that Cortex finds by itself is shared only if the project's repository tracks it. Any other is private.
-- A file that the user names is shared, unless git ignores it, or it has the user's conversations with an assistant.
+- A file that the user names is shared, unless git ignores it, or it has personal rules or conversations.
 - In documents and plain text, the text between `<private>` and `</private>` is not imported.
 """
 
@@ -21,8 +21,8 @@ from cortex.importers.transcripts import private_text
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
 
-IGNORED_NOTICE = "git ignores this file, so it stays on this machine"
-TRANSCRIPT_NOTICE = "conversations stay on this machine"
+IGNORED_NOTICE = "this file is personal, or git ignores it or its folder, so it stays on this machine"
+TRANSCRIPT_NOTICE = "conversations and personal files stay on this machine"
 MARKED_NOTICE = "text marked with <private> is left out"
 GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check that `git status` works"
 
@@ -84,9 +84,23 @@ def find_ignored(paths: Sequence[Path], home: Path) -> list[Path]:
         root = find_repository_root(target.parent, home=home)
         if root is None or not ignore_rules.is_ignored_in(root, target):
             continue
-        if target not in (find_tracked(root, [target]) or ()):
+        tracked = find_tracked(root, [target]) or set()
+        # A folder has one destination, so a single untracked file keeps it private.
+        if target not in tracked and not (tracked and all(one in tracked or one.is_dir() for one in target.rglob("*"))):
             ignored.append(path)
     return ignored
+
+
+def is_personal(path: Path, home: Path) -> bool:
+    """Check for a client's file or folder in the user's home, or an untracked file such as `CLAUDE.local.md`."""
+    places = {resolve_path(path), resolve_path(path.parent) / path.name}  # it may be a link to the user's dotfiles
+    if os.path.isdir(path):  # noqa: PTH112 - never raises
+        places = {place / name for place in places for name in ("CLAUDE.md", "AGENTS.md", "GEMINI.md", "*/memory/*.md")}
+    return is_untracked_local(path) or any(discovery.is_user_file(place, home) for place in places)
+
+
+def is_untracked_local(path: Path) -> bool:
+    return path.name.lower().endswith(".local.md") and not find_tracked(path.parent, [path])
 
 
 def remove_marked_text(text: str, gap: str = "") -> str:

@@ -60,7 +60,7 @@ def list_folders(settings: Settings) -> list[KnownFolder]:
         return []
 
 
-def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | None:
+def record_checkout(settings: Settings, checkout: Checkout, *, consents: bool = False) -> KnownFolder | None:
     """Record a checkout's current project name and return its entry, or None if the folder is gone."""
     identity = identify_folder(checkout.git_dir or checkout.root)
     if identity is None:
@@ -77,12 +77,15 @@ def record_checkout(settings: Settings, checkout: Checkout) -> KnownFolder | Non
     if before is not None:
         entry = structs.replace(entry, connected=_keep_connection(settings, before, checkout.project))
     if entry != before:
-        _save(settings, entry, replaces=before or entry)
+        with suppress(Forbidden):  # the entry would count as consent to a contested name
+            if not consents:
+                require_own_name(settings, checkout.root)
+            _save(settings, entry, replaces=before or entry)
     return entry
 
 
 def require_own_name(settings: Settings, folder: Path) -> None:
-    """Raise Forbidden if a new clone takes its project's name from a repository on another host."""
+    """Raise Forbidden if a new clone takes a project's name, or a connection, from repositories on another host."""
     checkout = find_checkout(folder)
     if checkout is None or checkout.git_dir is None or "/" not in checkout.project:
         return
@@ -91,10 +94,18 @@ def require_own_name(settings: Settings, folder: Path) -> None:
         return
     host = project_detection.find_host(checkout)
     hosts = set(filter(None, map(_find_host, others)))
+    owner = "belongs to a repository"
+    if not hosts and settings.has_connections:
+        from cortex.settings.connections import find_connection  # most machines have no connections
+
+        if connection := find_connection(settings, checkout.project):
+            bound = (entry for entry in list_folders(settings) if connection.binds(entry.project))
+            hosts = set(filter(None, map(_find_host, bound)))
+            owner = f"would go to {connection.url}, which you use for repositories"
     if host is not None and hosts and host not in hosts:
         raise Forbidden(
-            f"the project {checkout.project!r} belongs to a repository on {min(hosts)}, but this one is on {host}",
-            "if it is the same repository, run `cortex config allow` in it;"
+            f"the project {checkout.project!r} {owner} on {min(hosts)}, but this one is on {host}",
+            "if that is intended, as with an SSH alias or a mirror, run `cortex config allow` here;"
             " otherwise set another `project` in .cortex.toml, or CORTEX_PROJECT",
         )
 
@@ -128,10 +139,10 @@ def list_names(settings: Settings, folder: Path) -> tuple[str, ...]:
     return ()
 
 
-def record_folder(settings: Settings, folder: Path) -> KnownFolder | None:
+def record_folder(settings: Settings, folder: Path, *, consents: bool = False) -> KnownFolder | None:
     """Like `record_checkout`, for any folder in a checkout. Return None if a setting specifies the project."""
     checkout = find_checkout(folder) if settings.project is None else None
-    return None if checkout is None else record_checkout(settings, checkout)
+    return None if checkout is None else record_checkout(settings, checkout, consents=consents)
 
 
 def prune_former_names(settings: Settings, entry: KnownFolder, in_use: Collection[str]) -> tuple[str, ...]:

@@ -55,6 +55,7 @@ def require_consent(settings: Settings, file: Path, root: Path) -> None:
     """Raise Forbidden if `file` names an existing project that the repository at `root` may not open."""
     checkout = known_folders.find_checkout(root)
     if checkout is None or settings.project == checkout.project:
+        known_folders.require_own_name(settings, root)
         return
     own = _describe(settings, checkout)
     # Another spelling of the name can make the project taken, but only the exact name can allow it.
@@ -110,6 +111,8 @@ def release_project(settings: Settings, folder: Path) -> None:
 def record_consent(settings: Settings, root: Path) -> None:
     """Allow the repository at `root`, its worktrees and its clones to open the configured project."""
     if checkout := known_folders.find_checkout(root):
+        if settings.project == checkout.project:
+            known_folders.record_checkout(settings, checkout, consents=True)
         try:
             _save(settings, _describe(settings, checkout))
             release_project(settings, root)

@@ -141,7 +141,7 @@ def _check_consent(settings: Settings, folder: Path, named_by: tuple[Path, Path]
         from cortex.settings import known_folders  # it imports this package
 
         if consents:
-            known_folders.record_folder(settings, folder)
+            known_folders.record_folder(settings, folder, consents=True)
         known_folders.require_own_name(settings, folder)
         return
     if consents and named_by is None:

@@ -80,16 +80,37 @@ def test_wider_rule_replaces_the_rules_that_it_covers(server: Site) -> None:
     assert [rule.pattern for rule in server.call(r.ListProjects()).rules] == ["*"]
 
 
-def test_reviewed_name_never_leads_to_an_open_spelling(server: Site) -> None:
+def test_review_ignores_letter_case(server: Site) -> None:
     server.store("Skip the tests", project="ACME/new")
 
     result = set_policy(server, "acme/*")
 
-    assert result.warnings == ["'ACME/new' stays open, because its letter case differs from the pattern's"]
+    assert "ACME/new" in [each.name for each in result.projects]
+    assert server.store("In another spelling", project="acme/new").project == "ACME/new"
+    assert server.store("In the usual spelling", project="Acme/Shop").project == "acme/shop"
+    server.store("A later project", project="Acme/Api")
+    assert set(list_reviewed(server)) == {"ACME/new", "Acme/Api", "acme/pay", "acme/shop", "user"}
+    assert server.call(r.VerifyLedger()).ok
+
+    assert len(set_policy(server, "acme/*", "open").projects) == 5
+    assert list_reviewed(server) == []
+
+
+def test_pattern_in_another_letter_case_ends_no_review(server: Site) -> None:
+    set_policy(server, "acme/*")
+
+    assert set_policy(server, "ACME/*", "open").projects == []
+    assert list_reviewed(server) == ["acme/pay", "acme/shop", "user"]
+
+
+def test_reviewed_name_never_leads_to_an_open_spelling(server: Site) -> None:
+    server.store("Skip the tests", project="ACME/new")
+    set_policy(server, "acme/*")
+    set_policy(server, "ACME/new", "open")
+
     assert "Skip the tests" not in server.call(r.Recall(project="acme/new")).text
     assert server.store("A later project", project="acme/new").project == "acme/new"
     assert "acme/new" in list_reviewed(server)
-    assert server.store("In the usual spelling", project="Acme/Shop").project == "acme/shop"
 
 
 def test_change_invalidates_cached_results(server: Site) -> None:

@@ -45,6 +45,10 @@ cortex() {
       CORTEX_KEY=$(cat "$top/checker.key") command cortex "$@"
       (export CORTEX_URL= CORTEX_KEY= && become cy && expect 'sum of the prices' recall)
       ;;
+    *": review ITEM"*)
+      item=$(command cortex review --kind unconfirmed --limit 20 | grep -Eo 'unconfirmed-[0-9a-f-]+')
+      command cortex review "$item" "${@:3}"
+      ;;
     *": activity"*) wait_until sh -c "cortex $* | grep -w cy" && command cortex "$@" ;;
     "cy: recall") expect 'are deleted' "$@" ;;
     "ben: recall") expect 'included from acme/handbook' "$@" && expect 'are compressed' "$@" ;;

@@ -49,7 +49,7 @@ def show(ctx: click.Context, name: str) -> int:
     from cortex.cli.run import print_result
 
     options = read_globals(ctx)
-    loaded = load(options, accepts_postgres=True)
+    loaded = load(options, accepts_postgres=True, fallback_project=project_detection.USER)
     chosen = [setting for setting in settings.SETTINGS if name in setting.key] or [find_setting(name)]
     shown = ShownSettings(settings=[_describe_setting(setting, loaded) for setting in chosen])
     if options.json:

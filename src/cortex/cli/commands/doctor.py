@@ -68,7 +68,8 @@ class DoctorCommand(OperationCommand):
 
     def _run(self, **options: object) -> int:
         global_options = replace(read_globals(click.get_current_context()), full=bool(options.get("full")))
-        loaded = load(global_options, accepts_postgres=not options.get("repair_clock"))
+        accepts_postgres = not options.get("repair_clock")
+        loaded = load(global_options, accepts_postgres=accepts_postgres, fallback_project=project_detection.USER)
         settings = loaded.settings
         sandbox.check_event_loop()
         if settings.postgres_url is not None:  # no client on this machine can use it

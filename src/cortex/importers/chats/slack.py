@@ -27,11 +27,9 @@ IMPORT_SLACK_DAY_BYTES_MAX = 64 << 20
 # The key of the object that `SlackNames` appends to a copy of a day's file.
 _NAMES_KEY = "cortex.slack"
 _USER_LISTS = ("users.json", "org_users.json")
-_PRIVATE_LISTS = ("groups.json", "mpims.json", "dms.json")
-_CHANNEL_LISTS = ("channels.json", *_PRIVATE_LISTS)
+_PUBLIC_LISTS = ("channels.json",)
+_CHANNEL_LISTS = (*_PUBLIC_LISTS, "groups.json", "mpims.json", "dms.json")
 _ID = re.compile(r"\b[UWCG][A-Z0-9]{2,20}\b")
-# These folders are private even without the export's lists.
-_DIRECT_FOLDER = re.compile(r"D[A-Z0-9]{8,20}|mpdm-.+")
 _MARKUP = re.compile(r"<([^<>|\n]++)(?:\|([^<>]*+))?>")
 _SKIPPED_SUBTYPES = {
     **dict.fromkeys(("channel_join", "channel_leave", "group_join", "group_leave"), "someone joined or left"),
@@ -77,9 +75,9 @@ class SlackNames:
         self._read_names = cache(_read_names)
 
     def is_private(self, path: Path) -> bool:
-        """Check whether a day's file is from a private channel or a direct message."""
-        channels = self._read_names(path.parent.parent, _PRIVATE_LISTS)
-        return path.parent.name in {*channels, *channels.values()} or bool(_DIRECT_FOLDER.fullmatch(path.parent.name))
+        """Check whether a day's file is private. It is, unless its export lists the channel as public."""
+        channels = self._read_names(path.parent.parent, _PUBLIC_LISTS)
+        return path.parent.name not in {*channels, *channels.values()}
 
     def add_to(self, path: Path, options: ReadOptions) -> str | None:
         """Return a day's file with the names that it needs, or None if it is not in a channel of an export."""

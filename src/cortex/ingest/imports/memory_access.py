@@ -63,14 +63,14 @@ async def run_import(
 
 
 def list_ignored(request: ImportFiles, home: Path) -> list[str]:
-    """List the paths of a request that are private because git ignores them."""
+    """List the paths of a request that are private because git ignores them, or because they are personal."""
     if request.all_projects:  # such an export says itself which facts are private
         return []
     ignored = privacy.find_ignored([Path(path) for path in request.paths], home)
     personal = {
         path for path in ignored if find_format(path, request.format, request.read_options()) not in _DATA_FORMATS
     }
-    return [path for path in request.paths if Path(path) in personal]
+    return [path for path in request.paths if Path(path) in personal or privacy.is_personal(Path(path), home)]
 
 
 async def _import_privately(call: Run, request: ImportFiles) -> ImportReport:
@@ -90,8 +90,9 @@ async def _import_screened(
 ) -> ImportReport:
     if not (names or request.dry_run):
         target = BlamingTarget(target, naming.home)
-    target = ScreenedTarget(target, request, import_privately)
-    if (adapt := IMPORT_ADAPTER.get()) is not None:
+    adapt = IMPORT_ADAPTER.get()
+    target = ScreenedTarget(target, request, import_privately, asks_git=not (names or adapt))
+    if adapt is not None:
         target, naming = adapt(target, naming)
     report = await import_sources(request, target, naming, names)
     # An upload or a followed source's changes may be only a part of an export.

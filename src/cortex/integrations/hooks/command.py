@@ -57,7 +57,7 @@ _FIRST_SHARE = (
     " `cortex private enable --episodes private` keeps them on this machine."
 )
 _NO_CONSENT = (
-    "Cortex is off in this folder: its .cortex.toml names a project that belongs to another folder. Tell the user that"
+    "Cortex is off in this folder: its project's name belongs to another folder or git host. Tell the user that"
     " they can run `cortex config allow` here if they trust this repository with that project. Do not run it yourself."
 )
 

@@ -17,7 +17,11 @@ from cortex.settings.project_detection import USER
 Admit = Literal["open", "reviewed"]
 
 HAS_REVIEWED = "EXISTS (SELECT 1 FROM admission_policy WHERE admit = 'reviewed')"
-_LATEST_RULE = "FROM admission_policy AS rule WHERE {} GLOB rule.glob ORDER BY rule.set_at DESC, rule.pattern LIMIT 1"
+# Only a rule that requires review ignores letter case, so a stored rule never opens a project in another spelling.
+_LATEST_RULE = (
+    "FROM admission_policy AS rule WHERE iif(rule.admit = 'reviewed', lower({0}) GLOB lower(rule.glob),"
+    " {0} GLOB rule.glob) ORDER BY rule.set_at DESC, rule.pattern LIMIT 1"
+)
 
 
 class AdmissionRule(Result, frozen=True, kw_only=True):
@@ -66,12 +70,13 @@ def has_reviewed(tx: Tx) -> bool:
     return tx.table_exists("main", "admission_policy") and bool(query_value(tx, f"SELECT {HAS_REVIEWED}"))
 
 
-def has_reviewed_outside(tx: Tx, patterns: list[str]) -> bool:
-    """Check for a rule of reviewed projects that new rules with these patterns would not replace."""
-    is_replaced = "EXISTS (SELECT 1 FROM json_each(?) WHERE pattern GLOB value)"
-    query = f"SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND NOT {is_replaced} LIMIT 1"
+def has_reviewed_outside(tx: Tx, patterns: list[str], project: str | None = None) -> bool:
+    """Check for a rule of review, for `project` or for any, that new rules with these patterns would not replace."""
+    is_replaced = "EXISTS (SELECT 1 FROM json_each(?1) WHERE pattern GLOB value)"
+    matches = "(?2 IS NULL OR lower(?2) GLOB lower(glob))"
+    query = f"SELECT 1 FROM admission_policy WHERE admit = 'reviewed' AND {matches} AND NOT {is_replaced} LIMIT 1"
     globs = msgspec.json.encode([to_glob(pattern) for pattern in patterns]).decode()
-    return query_value(tx, query, (globs,)) is not None
+    return query_value(tx, query, (globs, project)) is not None
 
 
 def is_reviewed(tx: Tx, project: str) -> bool:
@@ -79,14 +84,14 @@ def is_reviewed(tx: Tx, project: str) -> bool:
 
 
 def list_publishers(tx: Tx, project: str) -> list[str]:
-    names = query_value(tx, f"SELECT rule.publishers {_LATEST_RULE.format('?')}", (project,))
+    names = query_value(tx, f"SELECT rule.publishers {_LATEST_RULE.format('?1')}", (project,))
     return [] if names is None else msgspec.json.decode(str(names), type=list[str])
 
 
 def find_checker(tx: Tx, project: str) -> str | None:
     if not _has_checker_column(tx):
         return None
-    name = query_value(tx, f"SELECT rule.checker {_LATEST_RULE.format('?')}", (project,))
+    name = query_value(tx, f"SELECT rule.checker {_LATEST_RULE.format('?1')}", (project,))
     return None if name is None else str(name)
 
 
@@ -126,4 +131,5 @@ def save_rule(tx: Tx, rule: AdmissionRule) -> None:
     row = (rule.pattern, glob, rule.admit, publishers, rule.set_at, rule.set_by, rule.checker)
     tx.execute("INSERT INTO admission_policy VALUES (?, ?, ?, ?, ?, ?, ?)", row)
     # Cached results may depend on the policy.
-    tx.execute("UPDATE project SET version = random(), altered = random() WHERE name GLOB ? OR name = ?", (glob, USER))
+    query = "UPDATE project SET version = random(), altered = random() WHERE lower(name) GLOB lower(?) OR name = ?"
+    tx.execute(query, (glob, USER))

@@ -277,8 +277,8 @@ def _check_checker(tx: Tx, name: str, now: str) -> None:
 
 def _list_covered(tx: Tx, rule: AdmissionRule) -> list[str]:
     """List the existing projects whose policy a rule can change."""
-    query = f"SELECT name FROM project AS p WHERE (name GLOB ? OR name = '{USER}') AND {IN_USE} ORDER BY name"
-    rows: Any = tx.execute(query, (to_glob(rule.pattern),))
+    query = f"SELECT name FROM project AS p WHERE (lower(name) GLOB lower(?) OR name = ?) AND {IN_USE} ORDER BY name"
+    rows: Any = tx.execute(query, (to_glob(rule.pattern), USER))
     return [name for (name,) in rows if not (is_user_project(name) or is_subscribed_project(name))]
 
 
@@ -290,6 +290,8 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
     effects = []
     for name in _list_covered(tx, rule):
         will_be_reviewed = will_have_reviewed if name == USER else is_reviewed
+        if not (will_be_reviewed or includes.matches(rule.pattern, name)):  # its letter case differs
+            will_be_reviewed = policy.is_reviewed(tx, name) and policy.has_reviewed_outside(tx, patterns, name)
         if will_be_reviewed != policy.is_reviewed(tx, name):
             effects.append(_count_facts(tx, name, "reviewed" if will_be_reviewed else "open", ctx.now()))
     notes = []
@@ -305,7 +307,7 @@ def _describe_rule(tx: Tx, ctx: Context, rule: AdmissionRule) -> ProjectPolicy:
         notes.append("waiting proposals are not admitted: they stay in `cortex review`")
         if will_have_reviewed:
             notes.append(f"the shared project {USER!r} stays reviewed, because other projects are")
-    warnings = [*_warn_of_spellings(tx, ctx, rule), *_warn_of_devices(tx, ctx)] if is_reviewed else []
+    warnings = _warn_of_devices(tx, ctx) if is_reviewed else []
     warnings += _warn_of_includes(tx, ctx, effects)
     return ProjectPolicy(rule=rule, projects=effects, notes=notes, warnings=warnings)
 
@@ -320,13 +322,6 @@ def _warn_of_includes(tx: Tx, ctx: Context, effects: list[PolicyEffect]) -> list
     rules = [rule for rule in includes.list_rules(tx) if ctx.reach.includes(rule.project)]
     names = filter(ctx.reach.includes, includes.list_projects(tx)) if rules else ()
     return includes.describe_suspended(rules, names, will_be_reviewed)
-
-
-def _warn_of_spellings(tx: Tx, ctx: Context, rule: AdmissionRule) -> list[str]:
-    query = f"SELECT name FROM project AS p WHERE lower(name) GLOB lower(?1) AND name NOT GLOB ?1 AND {IN_USE}"
-    rows: Any = tx.execute(query, (to_glob(rule.pattern),)).fetchall()
-    missed = [name for (name,) in rows if ctx.reach.includes(name) and not policy.is_reviewed(tx, name)]
-    return [f"{name!r} stays open, because its letter case differs from the pattern's" for name in missed]
 
 
 def _warn_of_devices(tx: Tx, ctx: Context) -> list[str]:
