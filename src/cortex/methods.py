@@ -272,7 +272,8 @@ class Methods:
     ) -> StoredFacts:
         """Store several facts in one transaction.
 
-        If one fact is invalid, none is stored and the error names it.
+        If one fact is invalid, none is stored and the error names it. In a batch with shared facts, private ones take a
+        second transaction, and those of `user` cannot replace facts.
         """
         return await self.call(StoreFacts(**_drop_unset(locals())))
 

@@ -242,7 +242,6 @@ def test_ignored_file_is_private(ana: Teammate, node: Node, role: str, options: 
     [
         (f"shop/{LOCAL}", [LOCAL]),
         (f"shop/{LOCAL}", [LOCAL, "--follow"]),
-        (f"shop/docs/{LOCAL}", ["docs"]),
         (".claude/CLAUDE.md", ["../.claude/CLAUDE.md"]),
         (".claude/CLAUDE.md", ["../.claude/CLAUDE.md", "--follow"]),
         (".claude/rules/mine.md", ["../.claude/rules", "--follow"]),
@@ -258,6 +257,15 @@ def test_named_personal_file_is_private(
     sync(ana)
     assert not has_text(node.db, word)
     assert ana.list_texts() == [f"My sandbox is {word}."]
+
+
+@pytest.mark.parametrize("options", [[], ["--follow"]])
+def test_folder_leaves_out_a_personal_file(ana: Teammate, options: list[str]) -> None:
+    write(ana.clone / ".gitignore", "")
+    write(ana.clone / "docs" / LOCAL, "My sandbox is green.")
+    write(ana.clone / "docs/style.md", "Use tabs.")
+    assert "personal" in ana.run("import", "docs", *options)
+    assert ana.list_texts() == ["Use tabs."]
 
 
 def test_tracked_local_file_is_shared(ana: Teammate) -> None:

@@ -22,7 +22,7 @@ from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
 
 IGNORED_NOTICE = "this file is personal, or git ignores it or its folder, so it stays on this machine"
-TRANSCRIPT_NOTICE = "conversations and personal files stay on this machine"
+TRANSCRIPT_NOTICE = "conversations stay on this machine"
 MARKED_NOTICE = "text marked with <private> is left out"
 GIT_FAILED = "git cannot say whether it is tracked, so it is not shared: check that `git status` works"
 

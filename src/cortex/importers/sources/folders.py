@@ -161,6 +161,8 @@ class FolderListing:
             return "an Aider chat history, which is not imported"
         if name.startswith((".", "~$")) and name not in file_kinds.RULE_NAMES:
             return "hidden"
+        if name.lower().endswith(".local.md"):
+            return "personal: pass its path to import it"
         if _LICENSE.fullmatch(name):
             return "a license: pass its path to import it"
         if is_markdown(name):

@@ -43,12 +43,9 @@ def find_format(path: Path, requested: str | None, options: ReadOptions) -> str 
 
 
 class ScreenedTarget:
-    """An import target that leaves out `<private>` text, and passes personal files to `import_privately`."""
+    """An import target that leaves out `<private>` text, and passes transcripts to `import_privately`."""
 
-    def __init__(
-        self, target: ImportTarget, request: ImportFiles, import_privately: PrivateImport | None, *, asks_git: bool
-    ) -> None:
-        self._asks_git = asks_git  # uploaded and followed files may be copies, which git does not know
+    def __init__(self, target: ImportTarget, request: ImportFiles, import_privately: PrivateImport | None) -> None:
         self._target = target
         self._request = request
         self._import_privately = import_privately
@@ -61,8 +58,7 @@ class ScreenedTarget:
         )
         reports = {}
         for source, form in forms.items():
-            is_personal = self._asks_git and await asyncio.to_thread(privacy.is_untracked_local, Path(source.path))
-            if self._import_privately is not None and (source.is_private or is_personal or form in _TRANSCRIPT_FORMATS):
+            if self._import_privately is not None and (source.is_private or form in _TRANSCRIPT_FORMATS):
                 reports[source] = await self._import_transcript(self._import_privately, source, form)
         others = [source for source in sources if source not in reports]
         with ExitStack() as stack:

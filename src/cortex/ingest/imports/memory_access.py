@@ -90,9 +90,8 @@ async def _import_screened(
 ) -> ImportReport:
     if not (names or request.dry_run):
         target = BlamingTarget(target, naming.home)
-    adapt = IMPORT_ADAPTER.get()
-    target = ScreenedTarget(target, request, import_privately, asks_git=not (names or adapt))
-    if adapt is not None:
+    target = ScreenedTarget(target, request, import_privately)
+    if (adapt := IMPORT_ADAPTER.get()) is not None:
         target, naming = adapt(target, naming)
     report = await import_sources(request, target, naming, names)
     # An upload or a followed source's changes may be only a part of an export.
