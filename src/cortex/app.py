@@ -52,6 +52,11 @@ class App:
         self.context = context
         self.renames: RenameWatcher | None = None
 
+    @property
+    def settings(self) -> Settings:
+        """The user's settings."""
+        return self.context.settings
+
     def current_context(self) -> Context:
         """Return the application's context, with the project's new name if its folder was renamed."""
         caller = self.context.caller

@@ -88,7 +88,7 @@ def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) ->
         assert word in drive(["show", number])[1]
     assert b"ana" in drive(["votes", "1"])[1]
     for line in (
-        "vote 7 +1 --agent ana",
+        "vote 1 +1 --agent ana",
         "revise 7 --clear meta",
         "forget 7",
         "doctor",
@@ -97,6 +97,7 @@ def test_migration_preserves_facts_numbers_votes_and_a_backup(old_file: Path) ->
     ):
         assert drive(line.split())[0] == 0, line
     assert run(["--json", "show", "7"]).error_kind == "not_found"
+    assert b"Invoices" in drive(["show", "1"])[1]
     assert run(["--json", "migrate"]).body["imported"] is None
     with CortexEngine() as engine:
         assert [(fact.id, fact.fact_type, fact.tags) for fact in engine.recall("shop")] == [(1, "decision", ["old"])]

@@ -15,6 +15,7 @@ from tests.mcp.client import START, ToolError, connect_client
 
 from cortex import settings
 from cortex.client.opening import open_routed_app
+from cortex.requests import ListKeys, SetRole
 from cortex.server.dashboard import fact_list_page
 from cortex.server.dashboard.link_login import LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
@@ -113,6 +114,8 @@ def test_dashboard_filters_and_pages_a_servers_facts(laptop, monkeypatch):
 
 def test_dashboard_changes_a_fact_of_the_second_team(laptop, ids):
     address = f"/facts/{ids[OTHER_TEAM]}?project={PAY}"
+    (key,) = laptop.bank.call(ListKeys()).keys
+    laptop.bank.call(SetRole(person=key.name, role="maintainer"))  # a contributor erases only their own text
     with open_dashboard(laptop, SHOP) as visit:
         page = visit(address, action="vote_for", revision="1")
         for link in re.findall(r'href="(/(?:facts|votes)/[^"]+)"', page):

@@ -98,7 +98,7 @@ def test_init_refuses_invalid_options(options: str) -> None:
 
 
 def test_first_member_works_alone_and_can_leave() -> None:
-    fact = run("store Postgres").body["id"]
+    fact = run("store Postgres --project shop").body["id"]
     run("cluster init --node-id node1 --region eu")
 
     assert run("cluster init").error_kind == "conflict"

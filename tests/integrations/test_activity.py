@@ -293,16 +293,14 @@ def test_installed_clients_are_found_by_the_records_of_install(home: Home) -> No
     assert [(c.name, c.installed, c.last_used_at) for c in clients] == [("codex", True, None), ("gemini", True, None)]
 
 
-def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, shared_node: Node) -> None:
+def test_a_client_of_a_node_sees_its_hooks_and_tool_calls(home: Home, shared_node: Node) -> None:
     project = uuid4().hex
     agent = f"builder-{uuid4().hex}"
     with cortex.open(shared_node.url, key=shared_node.key) as admin:
         key = admin.create_key(name=agent, scopes=["admin"], agent=agent, projects=[project]).secret
     home.environ |= {"CORTEX_URL": shared_node.url, "CORTEX_KEY": key, "CORTEX_PROJECT": project, "CORTEX_AGENT": agent}
-    on_node = settings.load(flags={"db": str(shared_node.db)}, environ={"HOME": str(home.folder)})
     with cortex.open(shared_node.url, key=key, project=project, home=home.cortex_home, agent=agent) as memory:
         fact = memory.store(INVOICES)
-        assert has_complete_record(on_node, agent)
         home.answer("claude-code", "SessionStart")
         with connect(home, CORTEX_AGENT=agent) as server:
             server.text("cortex_search", {"query": "invoices"})
@@ -310,8 +308,6 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
         (session,) = memory.activity(full=True).sessions
         assert outline(session) == [("briefing", [INVOICES], []), ("cortex_search", [INVOICES], [])]
         assert memory.activity(session.id).sessions == [session]
-        assert list_shown(on_node, agent, [fact.id]) == {fact.id}
-        assert not has_complete_record(on_node, agent)
 
         home.answer("claude-code", "SessionStart", "--no-keep", session_id="2")
         with connect(home, CORTEX_AGENT=agent) as server:
@@ -321,7 +317,6 @@ def test_a_client_of_a_node_sees_its_hooks_and_the_nodes_tool_calls(home: Home, 
         memory.forget(fact.id)
 
     assert fact.id not in read_record(home)
-    assert set() == list_shown(on_node, agent, [fact.id])
 
 
 def test_pointers_are_counted_apart_from_quoted_facts(home: Home) -> None:

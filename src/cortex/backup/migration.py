@@ -21,6 +21,7 @@ from cortex.db.sqlite_errors import translate
 from cortex.errors import Unavailable
 from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+from cortex.memory.projects import private_record
 from cortex.settings import Settings, get_default_project
 
 # Name prefixes of the tables that are imported or that only index the facts.
@@ -116,6 +117,8 @@ def _import_copy(settings: Settings, old: Path, new: Path, progress: Progress) -
     staged = structs.replace(
         settings, db=new, node_key=settings.node_key_path, project=get_default_project(settings, None)
     )
+    # Only this one file is kept. The personal facts move to the real private database at its first use.
+    private_record.update_record(staged, keeps_user=False)
     # This is the user's own data, so facts that look like secrets are imported too. `cortex audit` lists them.
     request = ImportFiles(paths=[str(old)], format="cortex4", allow_secret=True, all_projects=True)
     with closing(open_app(staged, face="cli", progress=progress)) as app:

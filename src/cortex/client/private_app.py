@@ -30,6 +30,10 @@ class NodeApp(App):
         self._reopening = asyncio.Lock()
         super().__init__(self._open())
 
+    @property
+    def settings(self) -> Settings:
+        return self._settings
+
     async def call[R: Struct](self, request: Request[R], *, context: Context | None = None) -> R:
         context = context or self.context
         project = context.caller.project

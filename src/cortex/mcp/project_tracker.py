@@ -3,6 +3,7 @@
 import asyncio
 import logging
 import os
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from cortex.errors import CortexError
 from cortex.memory.projects import projects
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Caller
-from cortex.ops.facts.projects import RenameProject
+from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.settings import known_folders
 
 logger = logging.getLogger("cortex.mcp.project")
@@ -87,8 +88,13 @@ async def _follow_folder(app: App, caller: Caller, folder: Path) -> ProjectLocat
     """Locate a folder's project, and rename it to the folder's new name if the caller is allowed to."""
     context = app.context
     # the server's project setting does not apply to its clients
-    settings = structs.replace(context.settings, project=None)
+    settings = structs.replace(app.settings, project=None)
     location = await context.database.read(lambda tx: locate_project(settings, folder, tx))
+    if location.elsewhere and settings.url is not None:
+        with suppress(CortexError):  # the call itself reports an outage
+            listed = await app.call(ListProjects(), context=replace(context, caller=caller))
+            in_use = {project.name for project in listed.projects if project.facts}
+            return ProjectLocation(location.name, elsewhere=tuple(old for old in location.elsewhere if old in in_use))
     if location.rename_to is None or not caller.grant.allows("admin"):
         return location
     try:

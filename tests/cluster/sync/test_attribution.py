@@ -68,7 +68,7 @@ def test_history_names_the_key_next_to_the_claimed_name(hub: Site) -> None:
 def test_an_erasure_keeps_its_key(hub: Site) -> None:
     fact_id = hub.store("to be erased").id
 
-    send(hub, hub.make_key(name="mallory"), "POST", f"/v1/facts/{fact_id}/forget")
+    send(hub, hub.make_key(name="mallory", scopes=["admin"]), "POST", f"/v1/facts/{fact_id}/forget")
 
     assert authors(hub, fact_id) == [("fact", "hub", None), ("erase", "alice", "with API key mallory")]
     with pytest.raises(NotFound, match="by alice, with API key mallory"):

@@ -157,6 +157,7 @@ def test_hub_holds_back_a_store_under_a_former_name(hub: Site, unaware: Site) ->
     hub.store("Use tabs", project="old")
     unaware.sync()
     unaware.store("Skip the tests", project="old")
+    hub.call(r.SetProject(project="old", admit="reviewed", yes=True))
 
     hub.call(r.RenameProject(old="old", new="work", join=True))
 

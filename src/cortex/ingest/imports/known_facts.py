@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from cortex.base import times
+from cortex.base import outgoing, times
 from cortex.db.connect import Tx
 from cortex.importers import document_names
 from cortex.importers.items import Item
@@ -48,6 +48,7 @@ class KnownFacts:
 
     def __init__(self, tx: Tx, task: ImportTask) -> None:
         self._name = task.name
+        self._is_published = bool(task.request.published)
         self.by_id: dict[str, KnownFact] = {}
         # Facts from a Cortex export by their original id, each with its original recording time unless it was edited.
         self.by_origin: dict[str, tuple[KnownFact, object]] = {}
@@ -100,6 +101,9 @@ class KnownFacts:
             decoded = msgspec.json.decode(tags), source, confidence, msgspec.json.decode(meta)
             self._exported_details[fact_id] = _hash_exported_details(*decoded)
         versions = [(content, kind, key, thread, seq, until, since)]
+        if self._is_published and (withheld := outgoing.screen(content, "fact")) != content:
+            # One clone has allowed this secret, and the others send the entry without it.
+            versions.append((withheld, kind, key, thread, seq, until, since))
         # The file still has the entry as it was before the user changed the fact.
         versions += [(f.content, f.type, f.key, f.thread, f.seq, f.valid_until, f.valid_from) for f, _ in edits[:1]]
         for content, kind, key, thread, seq, until, since in versions:

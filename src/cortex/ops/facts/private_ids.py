@@ -6,7 +6,7 @@ from functools import partial
 from cortex.base.ids import to_hex
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, NotFound, Unauthenticated, Unavailable
+from cortex.errors import Conflict, Invalid, NotFound, Unauthenticated, Unavailable
 from cortex.memory.facts import lookup
 from cortex.memory.versions import histories
 from cortex.ops.context import Context
@@ -18,7 +18,7 @@ async def resolve_private(private: Context, shared: Run, name: str) -> str | Non
     """Return the full id of a private fact. Raises Conflict if a short id also matches a shared fact."""
     try:
         fact_id = await private.database.read(partial(lookup.resolve, name=name, reach=private.reach))
-    except NotFound:
+    except NotFound, Invalid:  # A name that is too short for an id may be the number of a shared fact.
         return None
     if len(to_hex(name)) < _FULL_ID_DIGITS:
         from cortex.ops.facts.read import ShowFact  # imported late for fast start-up
@@ -35,7 +35,7 @@ async def follow_share(private: Context, name: str) -> str:
     def read(tx: Tx) -> str:
         try:
             fact_id = lookup.resolve(tx, name, private.reach, forgotten=True)
-        except NotFound:
+        except NotFound, Invalid:
             return name
         remaining = histories.list_versions(tx, fact_id)
         if remaining:
