@@ -76,7 +76,7 @@ def test_retraction_does_not_make_a_fact_sendable(project, fields):
 
 def test_earlier_revision_of_private_text_is_not_sent(project):
     fact = project.memory.store("We buy Initech.")
-    project.memory.revise(fact.id, content="We buy <private>Initech</private>.")
+    project.memory.revise(fact.id, content="We buy <private>Initech</private>.", allow_secret=True)
     project.say(QUESTION)
     assert "Initech" not in read_sent(project)
 

@@ -163,7 +163,7 @@ def test_lists_and_objects_may_come_as_text(program: Client, text: str, tags: li
 
 @pytest.mark.parametrize("empty", [None, ""])
 def test_null_and_empty_text_omit_an_optional_argument(program: Client, empty: str | None) -> None:
-    fact = program.call("cortex_store", {"content": f"Kept with {empty!r}", "tags": ["kept"]})["id"]
+    fact = program.call("cortex_store", {"content": f"Kept with {empty!r}", "tags": ["kept"], "project": "shop"})["id"]
     needed = {"id": fact, "content": f"Changed with {empty!r}", "query": "kept", "vote": "1"}
     tools = tools_of("mcp")
 

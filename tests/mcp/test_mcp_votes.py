@@ -1,13 +1,14 @@
 """MCP votes are cast as the configured agent with a server-held key. A model cannot choose the voter."""
 
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
 from msgspec import structs
 from tests.memory_harness import Clock, Memory
 
-from client import connect_client
+import client as mcp_client
 from cortex.base import times
 from cortex.mcp.output.text import render
 from cortex.ops.agents.trust_level import RevokeAgent
@@ -15,6 +16,9 @@ from cortex.ops.votes.ballots import CastVote, CountedVote, CountedVotes
 from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
 from cortex.ops.votes.last_resolution import AdminResolution
 from cortex.ops.votes.tally import Tally
+
+# The home folder's project is `user`, whose facts are private and get no votes.
+connect_client = partial(mcp_client.connect_client, CORTEX_PROJECT="shop")
 
 FACT = "00000000-0000-7000-8000-000000000000"
 AT = "2026-03-02T09:00:00.000000Z"

@@ -109,8 +109,8 @@ def test_facts_without_key_do_not_supersede_each_other(memory: Memory) -> None:
     assert list_contents(memory) == ["one", "two"]
 
 
-@pytest.mark.parametrize("end", [RetractFact, ForgetFact])
-def test_removing_the_newer_value_restores_the_previous_one(memory: Memory, end: Any) -> None:
+@pytest.mark.parametrize(("end", "current"), [(RetractFact, ["old"]), (ForgetFact, [])])
+def test_only_a_retraction_restores_the_previous_value(memory: Memory, end: Any, current: list[str]) -> None:
     memory.store("old", key="k")
     memory.clock.advance(days=1)
     newer = memory.store("new", key="k")
@@ -118,7 +118,7 @@ def test_removing_the_newer_value_restores_the_previous_one(memory: Memory, end:
 
     memory.call(end(id=newer.id))
 
-    assert ["old"] == list_contents(memory) == search_contents(memory, "old new") == recall_contents(memory)
+    assert current == list_contents(memory) == search_contents(memory, "old new") == recall_contents(memory)
 
 
 def test_responses_name_the_current_value_of_the_key(memory: Memory) -> None:
