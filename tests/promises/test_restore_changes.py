@@ -243,7 +243,7 @@ def test_changes_that_the_hub_has_stay_whole(tmp_path: Path) -> None:
         mine = store(MINE, "--private")
         old = store(GRAZ)
         ask("backup", "b")
-        store(LINZ, "--private", "--replaces", old)
+        store(LINZ, "--replaces", old)
         ask("private", "share", mine)
         ask("hub", "sync")
 
@@ -264,7 +264,7 @@ def test_share_is_completed_when_a_device_returns_it_to_the_restored_hub(tmp_pat
         old = hub.store(GRAZ)
         hub.call(requests.Backup(target=str(tmp_path / "b")))
         hub.call(requests.SharePrivate(ids=[mine.id]))
-        hub.store(LINZ, private=True, replaces=[old.id])
+        hub.store(LINZ, replaces=[old.id])
         device.sync()
         restore(hub.settings, tmp_path / "b", ignore_progress)
         assert MINE in list_on_hub()
