@@ -35,7 +35,7 @@ def test_newer_accepted_correction_keeps_its_author_and_admission(team):
     assert "ana" in admission
     assert team.cy.show(proposal.id).admission == admission
     assert team.ana.verify().ok
-    team.ben.forget(proposal.id)  # only its author may
+    assert team.cy.show(proposal.id).actor == proposal.actor
 
 
 def test_edited_proposal_stays_unadmitted(team):
