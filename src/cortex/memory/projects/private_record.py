@@ -32,7 +32,7 @@ _EARLY_USER_FACT = (
 
 
 class PrivateRecord(Struct, frozen=True, omit_defaults=True):
-    """What this machine keeps private. A switch is None until a set-up or the user has decided."""
+    """The privacy settings of this machine. A switch is None until a set-up or the user has decided."""
 
     has_database: bool = False
     keeps_user: bool | None = None

@@ -50,7 +50,7 @@ async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
     due = await ctx.database.read(partial(_read_due, peer=peer))
     if not due:
         return 0
-    # The hub has accepted the removals, so it completes them whoever wrote the other versions.
+    # The hub has accepted the removals, so it also erases the versions by other authors.
     ctx = replace(ctx, caller=replace(ctx.caller, grant=replace(ctx.caller.grant, scope="admin")))
     erased = 0
     for follow_up in due.values():
