@@ -21,7 +21,7 @@ import cortex
 import forked
 from cortex.base import limits
 from cortex.base.system import child_process
-from cortex.dispatch.catalog import BY_REQUEST
+from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Sensitive
 from cortex.memory.prompts.terms import PROMPT_CHARS_MAX
 from cortex.ops.client import screening
@@ -107,7 +107,7 @@ def list_text_fields(kind, name=""):
 def test_every_operation_that_sends_text_has_a_row():
     screened = screening.SEARCH_FIELDS | screening.TEXT_FIELDS
     sending = set()
-    for operation in BY_REQUEST.values():
+    for operation in OPERATIONS:
         if operation.http and operation.order != "home":
             fields = list_text_fields(inspect.type_info(operation.request))
             assert fields - screened - screening.LABEL_FIELDS - set(NAME_FIELDS.split()) == set(), operation.name
