@@ -489,9 +489,27 @@ def test_a_restore_on_a_new_machine_names_the_server(ana, bo, server, tmp_path):
     server.call(ForgetFact(id=ana.find(DEPLOY)["id"]))
     assert find_files(tmp_path, ana.key) == ["cortex.db.connections"]
     assert f"cortex connect {server.url}" in bo.run("restore", tmp_path / "backup.db")[1]
-    assert list_bindings() == []
+
+    for words in (["recall"], ["search", "deploy"], ["store", "Releases need two approvals"]):
+        code, output = bo.run(*words)
+        assert code != 0
+        assert f"cortex connect {server.url}" in output
+        assert DEPLOY not in output
+    assert f"cortex connect {server.url}" in bo.run("status")[1]
+    bo.store("A personal note", "--project", "diary")
     bo.connect()
     assert server.texts() == []
+    assert bo.texts() == []
+
+
+def test_a_restored_connection_can_be_left_without_its_key(ana, bo, tmp_path):
+    ana.store(DEPLOY)
+    ana.connect()
+    ana.ask("backup", tmp_path / "backup.db")
+    bo.run("restore", tmp_path / "backup.db")
+
+    assert "may include facts that the team has recently removed" in bo.run("disconnect")[1]
+    assert bo.texts() == [DEPLOY]
 
 
 def test_connecting_a_former_name_moves_no_private_facts(ana, server):

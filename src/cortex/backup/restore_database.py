@@ -177,6 +177,7 @@ def commit_restore(staging: Staging, settings: Settings, restored: Restored, loc
     ):
         try:
             with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+                hidden_facts.bind_lost_connections(tx, settings)
                 restored.warnings.extend(hidden_facts.describe_hidden(tx, settings, times.now()))
         except (CortexError, apsw.Error) as error:  # The restore itself has succeeded.
             restored.warnings.append(f"cannot tell whether a connection hides restored facts: {error}")

@@ -393,6 +393,7 @@ class Client:
         self, send: Callable[[dict[str, str]], Awaitable[StatusAndBody]], extra: dict[str, str]
     ) -> StatusAndBody:
         """Add a sign-in's access token to the `extra` headers. If it is rejected, refresh it and send once more."""
+        headers.require_credentials(self._settings)
         if self._sign_in is None:
             return await send(extra)
         tokens = self._sign_in.prepare_tokens()

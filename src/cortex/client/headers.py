@@ -32,6 +32,16 @@ def build_bearer_header(secret: str) -> dict[str, str]:
     return {"authorization": f"Bearer {secret!s}"}
 
 
+def require_credentials(settings: Settings) -> None:
+    """Raise Unauthenticated for a connection that a restore has brought back without its API key or sign-in."""
+    if settings.is_connection and not settings.key:
+        raise Unauthenticated(
+            f"this project is connected to {settings.url}, but a backup holds no API key or sign-in",
+            f"run `cortex connect {settings.url}`, or `cortex disconnect` to use the restored copies",
+            reason="outage",
+        )
+
+
 def find_sign_in(settings: Settings) -> SavedSignIn | None:
     """Return the sign-in whose access token must be added to each request, or None for an API key."""
     if settings.url is None or not _is_signed_in(settings):

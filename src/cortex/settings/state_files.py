@@ -145,7 +145,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "connections",
         ("<db>.connections",),
-        "The server and API key of each connected project. A restore never changes them.",
+        "The server and API key of each connected project. A restore only adds lost ones, without their keys.",
         "The projects are local until you run `cortex connect` again.",
     ),
     StateFile(

@@ -155,6 +155,7 @@ def _send_authorized(
     settings: Settings, project: str, route: str, body: object, seconds: float
 ) -> http_post.HttpReply | http_post.HttpFailure:
     """Send a request to the configured server. If it rejects a sign-in's token, refresh that and send once more."""
+    headers.require_credentials(settings)
     sign_in = headers.find_sign_in(settings)
     if sign_in is None:
         return _send(settings, None, project, route, body, seconds)
