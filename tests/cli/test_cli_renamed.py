@@ -54,7 +54,12 @@ def search(folder: Path) -> tuple[list[str], str]:
 def test_memory_follows_remote_changes_and_a_move(home: Path) -> None:
     shop = make_repository(home / "shop")
 
-    for change, name in ((ADD + "ana/shop", "ana/shop"), (SET + "acme/s", "acme/s"), ("remote remove origin", "shop-")):
+    for change, name in (
+        (ADD + "ana/shop", "ana/shop"),
+        (SET + "acme/shop", "acme/shop"),
+        (SET + "acme/s", "acme/s"),
+        ("remote remove origin", "shop-"),
+    ):
         git(shop, change)
         (project,), note = search(shop)
         assert project.startswith(name)
@@ -63,6 +68,16 @@ def test_memory_follows_remote_changes_and_a_move(home: Path) -> None:
 
     assert search(shop.rename(home / "work" / "moved"))[0][0].startswith("moved-")
     assert drive(["ledger", "verify"])[0] == 0
+
+
+def test_memory_stays_when_the_remote_is_another_repository(home: Path) -> None:
+    shop = make_repository(home / "shop", "acme/shop")
+
+    git(shop, SET + "globex/site")
+
+    hits, note = search(shop)
+    assert hits == []
+    assert "in the project 'acme/shop'" in note
 
 
 def test_memory_follows_a_plain_folder_into_git(home: Path) -> None:

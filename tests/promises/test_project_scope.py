@@ -31,12 +31,14 @@ def test_same_name_on_another_host_needs_consent(tmp_path: Path) -> None:
     assert "Argo" in other.run("recall")
 
 
-@pytest.mark.parametrize("has_file", [False, True])
-def test_pattern_binds_no_repository_on_another_host(tmp_path: Path, *, has_file: bool) -> None:
+@pytest.mark.parametrize("state", ["new", "has a file", "used before"])
+def test_pattern_binds_no_repository_on_another_host(tmp_path: Path, state: str) -> None:
     shop = clone(tmp_path, "shop", "https://git.one.example/acme/shop")
     payroll = clone(tmp_path, "payroll", "https://git.two.example/acme/payroll")
-    if has_file:
+    if state == "has a file":
         (payroll.clone / ".cortex.toml").write_text('project = "acme/payroll"\n')
+    if state == "used before":
+        payroll.store("Bonuses are paid in May", "--private")
     (tmp_path / "server").mkdir()
     with run_server(tmp_path / "server") as node:
         key = shop.ask("key", "create", "--name", "ana", "--scopes", "write", "--db", str(node.db))["secret"]

@@ -5,7 +5,7 @@ former names, even at the path of a deleted repository.
 """
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -108,6 +108,13 @@ def require_own_name(settings: Settings, folder: Path) -> None:
             "if that is intended, as with an SSH alias or a mirror, run `cortex config allow` here;"
             " otherwise set another `project` in .cortex.toml, or CORTEX_PROJECT",
         )
+
+
+def drop_other_hosts(settings: Settings, own: KnownFolder, is_affected: Callable[[str], bool]) -> None:
+    """Forget the affected projects' clones on other hosts than that of `own`, so that they need consent."""
+    for entry in list_folders(settings):
+        if own.host and is_affected(entry.project) and _find_host(entry) not in (None, own.host):
+            _save(settings, own, replaces=entry)
 
 
 def _find_host(entry: KnownFolder) -> str | None:

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from cortex.base.progress import Progress
 from cortex.base.system import file_lock
+from cortex.base.system.invocation import get_current_folder
 from cortex.client.client import Client
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
@@ -58,7 +59,7 @@ async def connect_projects(
         for upload in opened:
             await upload.begin(approved, uploads=uploads)
         renewed = await _include_renewed(settings, connection, drops_admin=drops_admin)
-        update_connections(settings, lambda listed: [renewed, *_remove_patterns(listed, renewed.projects)])
+        _bind(settings, renewed)
         record.setdefault(connection.url, ServerUploads()).is_connected = True
         write_uploads(settings, record)
         reports = [await upload.finish() for upload in opened]
@@ -67,6 +68,19 @@ async def connect_projects(
             await upload.begin(approved, uploads=uploads and approved is None)
             reports.append(await upload.finish())
         return reports
+
+
+def _bind(settings: Settings, connection: Connection) -> None:
+    earlier = read_connections(settings)
+
+    def is_new_match(project: str) -> bool:
+        is_chosen = project in connection.projects or any(each.binds(project) for each in earlier)
+        return connection.binds(project) and not is_chosen
+
+    own = known_folders.record_folder(settings, get_current_folder())
+    update_connections(settings, lambda listed: [connection, *_remove_patterns(listed, connection.projects)])
+    if own is not None and connection.binds(own.project):
+        known_folders.drop_other_hosts(settings, own, is_new_match)
 
 
 async def begin_checking(settings: Settings, connection: Connection) -> ServerHistory:

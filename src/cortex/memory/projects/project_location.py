@@ -199,6 +199,12 @@ def _can_rename_safely(tx: Tx, settings: Settings, checkout: Checkout, entry: Kn
         return False
     if checkout.git_dir is None:
         return "/" not in old
+    if "/" in old and "/" in checkout.project:
+        # A transfer keeps the repository's name, and a rename its owner. Otherwise it may be another client's.
+        before = old.casefold().split("/")
+        after = checkout.project.casefold().split("/")
+        if before[0] != after[0] and before[-1] != after[-1]:
+            return False
     # Cloned code can contain a bare repository or set a submodule's remote, but it cannot write into `.git`.
     return checkout.git_dir.name == ".git"
 
