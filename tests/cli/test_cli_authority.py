@@ -40,19 +40,95 @@ def test_contributor_erases_only_their_own_text(company: Company) -> None:
     assert list_facts(company) == [("Deploys happen on Monday", []), (RULE, [])]
 
 
-def test_contributors_device_erases_only_their_own_text(company: Company, tmp_path: Path) -> None:
-    rule = company.join("ana").store(RULE)
-    (tmp_path / "tablet").mkdir()
-    tablet = Teammate(tmp_path / "tablet", tmp_path / "tablet")
-    tablet.run("hub", "set", company.server.url, "--key", add_person(company, "eve"))
+def set_up_device(company: Company, name: str, key: str) -> Teammate:
+    folder = company.team.folder / name
+    folder.mkdir()
+    device = Teammate(folder, folder)
+    device.run("hub", "set", company.server.url, "--key", key)
+    return device
+
+
+def forget_by_rest(company: Company, key: str, fact_id: str) -> int:
+    headers = {"Authorization": f"Bearer {key}"}
+    return httpx2.post(f"{company.server.url}/v1/facts/{fact_id}/forget", headers=headers).status_code
+
+
+@pytest.mark.parametrize(
+    ("holder", "author", "has_people"),
+    [("person", "key", True), ("key", "key", False), ("key", "owner", True), ("key", "device", True)],
+)
+def test_device_erases_no_more_than_its_key_does_over_rest(
+    company: Company, holder: str, author: str, has_people: bool
+) -> None:
+    if has_people:
+        add_person(company, "dee")
+    if author == "owner":
+        rule = company.server.store(RULE, project=SHOP).id
+    elif author == "key":
+        rule = company.join("ana").store(RULE)
+    else:
+        desktop = set_up_device(company, "desktop", company.keys["ana"])
+        rule = desktop.store(RULE, "--project", SHOP)
+        desktop.run("hub", "sync")
+    key = add_person(company, "eve") if holder == "person" else company.keys["ben"]
+    tablet = set_up_device(company, "tablet", key)
     own = tablet.store(NOTE, "--project", SHOP)
     tablet.run("hub", "sync")
 
     tablet.run("forget", own)
-    tablet.run("forget", rule)
 
+    assert forget_by_rest(company, key, rule) == 403
+    assert "someone else wrote" in tablet.run("forget", rule, code=1)
     assert "someone else wrote" in tablet.run("hub", "sync", code=1)
     assert list_facts(company) == [(RULE, [])]
+
+
+def test_erasing_move_fails_if_the_hub_keeps_the_source(company: Company) -> None:
+    rule = company.join("ana").store(RULE)
+    tablet = set_up_device(company, "tablet", company.keys["ben"])
+    tablet.run("hub", "sync")
+
+    output = tablet.run("revise", rule, "--project", "user", code=1)
+
+    assert "its source is not fully erased" in output
+    assert "someone else wrote" in output
+
+
+@pytest.mark.parametrize("route", ["sync", "rest"])
+def test_one_persons_devices_erase_each_others_text(company: Company, route: str) -> None:
+    laptop = set_up_device(company, "laptop", company.keys["ana"])
+    desktop = set_up_device(company, "desktop", company.keys["ben"])
+    ids = [company.server.store(RULE, project=SHOP).id, desktop.store(NOTE, "--project", SHOP)]
+    desktop.run("hub", "sync")
+    laptop.run("hub", "sync")
+
+    for fact_id in ids:
+        if route == "sync":
+            laptop.run("forget", fact_id)
+        else:
+            assert forget_by_rest(company, company.keys["ana"], fact_id) == 200
+
+    assert list_facts(company) == []
+
+
+def test_applications_device_erases_a_users_fact(company: Company) -> None:
+    add_person(company, "dee")
+    fact = company.server.call(StoreUserFact(user="bo", content="Lives in Malta"))
+    host = set_up_device(company, "host", company.keys["ben"])
+    host.run("hub", "sync")
+
+    assert "Confirmed by hub" in host.run("forget", fact.id, "--user", "bo")
+
+
+@pytest.mark.parametrize("command", ["forget", "retract"])
+def test_refused_bulk_removal_says_how_to_remove_one_fact(company: Company, command: str) -> None:
+    ben = company.join("ben")
+    words = (command, "--containing", "refunds", "--yes")
+
+    assert f"`cortex {command} ID`" in ben.run(*words, code=1)
+
+    ben.variables |= {"CORTEX_URL": company.server.url, "CORTEX_KEY": company.keys["ben"]}
+    assert f"`cortex {command} ID`" in ben.run(*words, code=1)
 
 
 def test_returning_person_gets_no_more_than_before(company: Company) -> None:

@@ -173,11 +173,94 @@ def test_move_out_of_user_says_how_to_share(ana: Teammate) -> None:
     assert f"To share it, run `cortex private share {moved['id'][-8:]}`." in moved["notes"]
 
 
-def test_forget_names_the_original_of_a_fact_that_moved_into_user(ana: Teammate) -> None:
-    original_id = ana.store("Deploys are on Tuesday")
-    moved_id = ana.ask("revise", original_id, "--project", "user")["id"]
+@pytest.mark.parametrize("role", ["host", "device", "single machine"])
+def test_move_into_user_leaves_no_shared_text(ana: Teammate, node: Node, role: str) -> None:
+    if role == "host":
+        ana = Teammate(node.db.parents[1], ana.clone)
+    if role == "device":
+        connect(ana, node, role)
+    fact_id = ana.store("Bob is on a performance plan")
+    if role == "device":
+        sync(ana)
 
-    assert f"Also erased: 1 other version ({original_id[-8:]})" in ana.run("forget", moved_id)
+    assert "Private" in ana.run("revise", fact_id, "--project", "user")
+
+    assert list_personal(ana) == ["Bob is on a performance plan"]
+    assert not has_text(node.db, "performance")
+    assert not has_text(ana.home / ".cortex/cortex.db", "performance")
+    assert ana.ask("verify")["ok"]
+
+
+@pytest.mark.parametrize("forgotten", ["original", "moved"])
+def test_either_id_forgets_a_fact_that_moved_into_user(ana: Teammate, forgotten: str) -> None:
+    ids = {"original": ana.store("Deploys are on Tuesday")}
+    ids["moved"] = ana.ask("revise", ids["original"], "--project", "user")["id"]
+
+    ana.run("forget", ids[forgotten])
+
+    assert list_personal(ana) == []
+
+
+def test_move_into_user_erases_a_history_only_on_request(ana: Teammate) -> None:
+    fact_id = ana.store("Deploys are on Monday")
+    ana.run("revise", fact_id, "Deploys are on Tuesday")
+
+    assert "--erase-source" in ana.run("revise", fact_id, "--project", "user", code=1)
+    assert list_personal(ana) == []
+
+    ana.run("revise", fact_id, "--project", "user", "--erase-source")
+    assert list_personal(ana) == ["Deploys are on Tuesday"]
+    assert not is_shared(ana, "Deploys")
+
+
+@pytest.mark.parametrize("is_connected", [False, True])
+def test_client_cannot_move_a_servers_fact_into_user(ana: Teammate, node: Node, is_connected: bool) -> None:
+    if is_connected:
+        ana.run("connect", node.url, "--key", node.key, "--yes")
+    else:
+        connect(ana, node, "client")
+    fact_id = ana.store("Bob is on a performance plan")
+
+    assert "cortex store TEXT --project user" in ana.run("revise", fact_id, "--project", "user", code=2)
+    assert list_personal(ana) == []
+
+
+@pytest.mark.parametrize("selection", [["--containing", "fish"], ["--all"], ["--tag", "food"]], ids=str)
+def test_hosts_erasure_in_user_names_the_facts_of_others(ana: Teammate, node: Node, selection: list[str]) -> None:
+    host = Teammate(node.db.parents[1], ana.clone)
+    host.run("private", "enable", "--share-user")
+    connect(ana, node, "device", "--share-user")
+    fact_id = ana.store("My shell is fish", "--project", "user", "--tag", "food")
+    sync(ana)
+    host.store("I fry fish", "--project", "user", "--tag", "food")
+    host.run("private", "enable")
+    forget = ("forget", *selection, "--project", "user", "--yes")
+
+    assert f"`cortex forget {fact_id[-8:]}`" in host.run(*forget, code=1)
+    assert list_personal(host) == []
+    host.run("forget", "--containing", "vim", "--project", "user", "--yes")
+
+    host.run("forget", fact_id)
+    host.run(*forget)
+    assert not has_text(node.db, "fish")
+
+
+def test_mixed_batch_says_which_part_is_stored(ana: Teammate, node: Node) -> None:
+    connect(ana, node, "client")
+    old_id = ana.store("Answer briefly", "--type", "preference")
+    ana.store("Answer in full", "--type", "preference", "--replaces", old_id)
+    facts = [
+        {"content": "Deploys are on Tuesday"},
+        {"content": "I drink mate", "project": "user"},
+        {"content": "Answer in verse", "type": "preference", "replaces": [old_id]},
+        {"content": "Invoices are sent on Friday"},
+    ]
+
+    output = ana.run("store-batch", json.dumps(facts), code=1)
+
+    assert "only the shared part is stored (facts[0], facts[3])" in output
+    assert has_text(node.db, "Invoices")
+    assert list_personal(ana) == []
 
 
 @pytest.mark.slow

@@ -136,13 +136,21 @@ def permit(grant: Permissions, operation: Operation) -> None:
     if not grant.allows(scope):
         raise Forbidden(
             f"{operation.name} needs the scope {scope!r}, but {grant.credential} has {grant.scope!r}",
-            grant.advise_asking("with that scope"),
+            offer_single_removal(grant, operation, grant.advise_asking("with that scope")),
         )
     if not (operation.access.confined or grant.has_all_projects):
         raise Forbidden(
             f"{operation.name} needs access to all projects, but {grant.credential} is limited to some",
             grant.advise_asking("for all projects"),
         )
+
+
+def offer_single_removal(grant: Permissions, operation: Operation, hint: str) -> str:
+    """Extend the hint of a refused bulk removal, because a contributor may still remove facts by id."""
+    if operation.steps.removes is None or not grant.allows("write"):
+        return hint
+    command = "forget" if operation.steps.removes == "erase" else "retract"
+    return f"find your own facts with `cortex search`, and run `cortex {command} ID` for each; for more, {hint}"
 
 
 def is_permitted(grant: Permissions, operation: Operation) -> bool:

@@ -13,7 +13,7 @@ from cortex.base.request_base import Request, Run
 from cortex.client.client import Client
 from cortex.client.connected import anchors
 from cortex.client.files import Emit
-from cortex.dispatch.invoke import require_operation
+from cortex.dispatch.invoke import offer_single_removal, require_operation
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import CortexError, Forbidden, Locked
 from cortex.importers.sources.collect import SourceFile
@@ -80,10 +80,11 @@ class ConnectedClient(Client):
         if Permissions(key.scope).allows(operation.scope) and not (needs_key or lacks_projects):
             return None
         url = self._connection.url
-        if self._connection.is_sign_in and not (needs_key or lacks_projects):
-            return f"run it on the server's machine, or sign in as an admin: `cortex connect {url} --admin`"
         access = f"the scope {operation.scope!r}" + ("" if operation.access.confined else " for all projects")
-        return f"run it on the server's machine, or use an API key with {access}: `cortex connect {url} --key KEY`"
+        advice = f"use an API key with {access}: `cortex connect {url} --key KEY`"
+        if self._connection.is_sign_in and not (needs_key or lacks_projects):
+            advice = f"sign in as an admin: `cortex connect {url} --admin`"
+        return offer_single_removal(Permissions(key.scope), operation, f"run it on the server's machine, or {advice}")
 
     async def _look_up(self, send: Run, request: LookUpToldFacts) -> ToldFacts:
         """Keep the ids of unconnected projects from the server. An agent sees them if it searches all projects."""

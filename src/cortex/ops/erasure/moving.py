@@ -39,7 +39,8 @@ async def move(ctx: Context, request: MoveFact) -> StoredFact:
     """Move a fact to another project.
 
     It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and without
-    votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass `erase_source`.
+    votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass `erase_source`
+    or move it into the private project `user`.
     """
     project = fields.project_name(ctx, request.project)
     if request.erase_source:

@@ -10,8 +10,9 @@ from pathlib import Path
 from msgspec import Struct, field, structs
 
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Forbidden, NotFound
+from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.facts import lookup
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.captured import CapturedLesson, SharedLesson
 from cortex.memory.sessions.recent_sessions import RecentSession
@@ -131,11 +132,14 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         outcome.unselected = [preview.unselected for preview in previews]
     # Skip an empty part, because a device's API key may not be allowed to confirm a bulk removal.
     erasure.parts = [part for part in erasure.parts if part.ids]
+    ids = [fact_id for part in erasure.parts for fact_id in part.ids]
+    if is_private and isinstance(stores.shared, LocalStore) and not selector.ids:
+        matches = await selection.select_ids(stores.shared.ctx, selector)
+        outcome.user_facts_left = sorted(set(matches).difference(ids))
     if isinstance(request, DeleteProject):
         erasure.deleted_project = check_name(request.name)
-        if not (erasure.parts or outcome.uploads_left):
+        if not (erasure.parts or outcome.list_servers_left()):
             raise NotFound(f"unknown project {erasure.deleted_project!r}", hint)
-    ids = [fact_id for part in erasure.parts for fact_id in part.ids]
     if not request.yes:
         await _record_preview(erasure, set(ids))
     elif isinstance(stores.shared, LocalStore) and is_private:
@@ -248,10 +252,25 @@ def find_moved(tx: Tx, erased: set[str], *, onward: bool) -> list[str]:
     return moves.collect_ids(tx, erased, onward=onward)
 
 
+async def _follow_move(shared: LocalStore, private: LocalStore, name: str) -> str:
+    """Return the private id of a shared fact that was moved into `user`, or else `name`."""
+
+    def list_moved(tx: Tx) -> list[str]:
+        return moves.collect_ids(tx, [lookup.resolve(tx, name, shared.ctx.reach, forgotten=True)], onward=True)
+
+    try:
+        moved = await shared.ctx.database.read(list_moved)
+    except Conflict, Invalid, NotFound:
+        return name
+    return max(await private.ctx.database.read(partial(select_unerased, fact_ids=moved)), default=name)
+
+
 async def follow_shares(stores: Stores, request: ErasureRequest) -> ErasureRequest:
-    """Replace each erased id in a request by the other side of its share or upload, if there is one."""
+    """Replace each erased id in a request by the other side of its share, move or upload, if there is one."""
 
     async def follow(name: str) -> str:
+        if stores.private is not None and isinstance(stores.shared, LocalStore):
+            name = await _follow_move(stores.shared, stores.private, name)
         if stores.private is not None:
             name = await private_ids.follow_share(stores.private.ctx, name)
         if stores.copies is None:

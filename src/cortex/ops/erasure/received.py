@@ -7,7 +7,7 @@ from functools import partial
 from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, NotFound
+from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.memory.erasure import erasure, forgotten_lines
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.learned.messages import list_outdated_ids
@@ -42,6 +42,8 @@ async def erase_move_sources(ctx: Context, fact_ids: Sequence[str]) -> list[str]
     await remove_versions(ctx, fact_ids, ())
     outcome = await scrub_erased(ctx)
     await places.tell_peers(ctx, outcome)
+    if outcome.hub_refusal is not None:
+        raise Forbidden(f"the hub refuses this device's sync: {outcome.hub_refusal}", "see `cortex hub status`")
     return list(describe_moved_source(outcome))
 
 

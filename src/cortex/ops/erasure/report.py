@@ -113,6 +113,8 @@ class ErasureOutcome(Struct):
     sessions: list[str] = []
     # The ids of uploaded facts by server URL. An interrupted upload has left none.
     uploads_left: dict[str, list[str]] = {}
+    # The matching `user` facts in the shared database, which may be anyone's.
+    user_facts_left: list[str] = []
     has_team_file: bool = False
     residue: int = 0
     unscrubbed: int = 0
@@ -128,6 +130,14 @@ class ErasureOutcome(Struct):
     hub_refusal: str | None = None
     # The descriptions of those who subscribe to the erased facts' projects.
     subscribers: list[str] = []
+
+    def list_servers_left(self) -> list[str]:
+        servers = list(self.uploads_left)
+        if self.hub_refusal is not None:
+            servers.append("hub")
+        if self.user_facts_left:
+            servers.append("this machine")
+        return servers
 
     @property
     def state(self) -> Literal["erased", "scrubbed"]:
@@ -195,7 +205,7 @@ def _fill[R: (ForgetReceipt, ForgottenFacts)](result: R, outcome: ErasureOutcome
         confirmed=_merge(outcome.confirmed, *(receipt.confirmed for receipt in servers)),
         unconfirmed=_merge(outcome.unconfirmed, *(receipt.unconfirmed for receipt in servers)),
         reasons_left=bool(outcome.receipt_failures) or any(receipt.reasons_left for receipt in servers),
-        servers_left=list(outcome.uploads_left),
+        servers_left=outcome.list_servers_left(),
         unscrubbed=outcome.unscrubbed + sum(receipt.unscrubbed for receipt in servers),
         erased=_merge(outcome.erased),
         kept=_merge(*(source.kept for source in sources)),
@@ -259,10 +269,9 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
     if any(plan.has_headings for plan in plans):
         yield "A heading is imported again with any new text below it, so reword it if it must go too."
     if spared := _drop_erased(outcome, _merge(*(plan.spared for plan in plans))):
-        command = " ".join(["cortex forget", *map(shorten_id, spared[:NAMED_MAX])])
         yield (
             f"Facts that were moved to another project are kept there ({_format_ids(spared)}): "
-            f"to erase them too, run `{command}`."
+            f"to erase them too, run `{_format_forget(spared)}`."
         )
     if any(plan.has_hidden_spared for plan in plans):
         yield "A fact was moved to a project that you cannot access, and is kept there."
@@ -343,6 +352,11 @@ def _describe_remains(outcome: ErasureOutcome) -> Iterator[str]:
     for url, fact_ids in outcome.uploads_left.items():
         named = f" as {_format_ids(fact_ids)}" if fact_ids else ""
         yield f"The server {url} may still have the uploaded text{named}: forget it while the project is connected."
+    if left := outcome.user_facts_left:
+        yield (
+            f"Not included: {format_count(len(left), 'fact')} of `user` in the shared database, which may be anyone's."
+            f" To erase those too, run `{_format_forget(left)}`."
+        )
     for name in outcome.workspaces:
         yield f"Stored file versions remain until you run `cortex workspace delete {shlex.quote(name)} --force`."
 
@@ -358,6 +372,10 @@ def _merge(*lists: Iterable[str]) -> list[str]:
 
 def _format_ids(fact_ids: list[str]) -> str:
     return _format_names([shorten_id(fact_id) for fact_id in _merge(fact_ids)])
+
+
+def _format_forget(fact_ids: list[str]) -> str:
+    return " ".join(["cortex forget", *map(shorten_id, fact_ids[:NAMED_MAX])])
 
 
 def _format_names(names: list[str]) -> str:

@@ -14,7 +14,9 @@ from cortex.ledger import attribution, chain
 from cortex.memory.gate.audience import OWNER, name_person
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
+from cortex.memory.projects.project_aliases import has_sign_ins
 from cortex.ops.context import Context
+from cortex.ops.node_state import hub_state
 
 
 class AuthorKey(Result, frozen=True, kw_only=True):
@@ -64,15 +66,26 @@ def require_own_text(tx: Tx, person: str | None, fact_ids: Iterable[str]) -> Non
     """Raise Forbidden if erasing these facts would erase text that the person did not write. None may erase any."""
     if person is None:
         return
+    own_names = _list_own_names(tx, person)
     for fact_id in fact_ids:
-        if _has_others_text(tx, person, fact_id):
+        if _has_others_text(tx, person, own_names, fact_id):
             raise Forbidden(
                 f"cannot erase fact {shorten_id(fact_id)}: someone else wrote or changed it, or explained a vote on it",
                 "revise or retract it instead, or ask a maintainer to erase it in their own terminal",
             )
 
 
-def _has_others_text(tx: Tx, person: str, fact_id: str) -> bool:
+def _list_own_names(tx: Tx, person: str) -> set[str]:
+    """List the authors that count as a person. A hub without people is one person's, and so are all its devices."""
+    from cortex.ops.agents import vouching  # imported late: it loads the voting modules
+
+    devices = hub_state.list_devices(tx)
+    if person in devices and not (vouching.has_records(tx) or has_sign_ins(tx)):
+        return {OWNER, *devices}
+    return {person}
+
+
+def _has_others_text(tx: Tx, person: str, own_names: set[str], fact_id: str) -> bool:
     from cortex.ops.agents import vouching  # imported late: it loads the voting modules
 
     # A revision that only ends a fact adds no text.
@@ -85,11 +98,11 @@ def _has_others_text(tx: Tx, person: str, fact_id: str) -> bool:
         (fact_id,),
     ).fetchall()
     keys = (find_author_key(tx, origin, idx) for origin, idx, _ in entries)
-    if any(person != (OWNER if key is None else name_person(key.person, key.name)) for key in keys):
+    if not own_names.issuperset(OWNER if key is None else name_person(key.person, key.name) for key in keys):
         return True
     query = "SELECT agent_id FROM vote_reason LEFT JOIN vote_ledger USING (event_id) WHERE fact = ?"
     voters = {agent for (agent,) in tx.execute(query, (fact_id,))} - {actor for _, _, actor in entries}
-    if not voters:
+    if not voters or own_names != {person}:  # on one person's hub, the voters are that person's agents
         return False
     holder = vouching.read_key_holder(tx, person) or vouching.read_signed_in(tx, person)
     return not voters.issubset(vouching.list_agents(tx, holder))

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 from msgspec import structs
 
+from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Corrupt, Invalid
+from cortex.errors import Conflict, Corrupt, Invalid
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
@@ -18,6 +19,7 @@ from cortex.memory.state_records import LAST_SYNC
 from cortex.ops.calls import add_notes
 from cortex.ops.context import Context
 from cortex.ops.facts import preferences
+from cortex.ops.facts.read import ShowFact
 from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.node_state import hub_state
 from cortex.ops.private import writing
@@ -65,14 +67,23 @@ async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
 
 
 async def move(both: BothFiles, request: MoveFact) -> StoredFact:
-    """Move a fact. A local shared one enters `user` in its own database, where its text already is, and then leaves."""
+    """Move a fact. A local shared one enters `user` in its own database, where its text already is, and then leaves.
+
+    Its source is erased even on a single machine, which may later serve, sync or export the old project.
+    """
     if (
         both.shared_ctx is None
         or not both.is_private_project(request.project)
         or await both.resolve_private(request.id)
     ):
         return await writing.move(both, request)
-    fact = await both.shared(request)
+    old = await both.shared(ShowFact(id=request.id))
+    if not request.erase_source and (old.revision > 1 or old.versions):
+        raise Conflict(
+            f"cannot make fact {shorten_id(old.id)} private: its history would stay readable in {old.project!r}",
+            "pass --erase-source to erase that history permanently",
+        )
+    fact = await both.shared(structs.replace(request, erase_source=True))
     await move_user_facts(both.shared_ctx, {fact.id: False})
     return add_notes(fact, [PRIVATE_NOTE])
 

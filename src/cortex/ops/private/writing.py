@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import CortexError, Forbidden, Invalid, NotFound
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
@@ -219,10 +219,14 @@ async def _store_apart(both: BothFiles, request: StoreFacts, places: list[bool])
         raise Invalid("a `user` fact cannot replace another in a batch with shared facts", "store it separately")
     for is_private, facts in parts.items():
         await _check_replaced(both, facts, is_private=is_private)
-    results = {}
-    for is_private, facts in parts.items():
-        batch = await _store_together(both, structs.replace(request, facts=facts), is_private=is_private)
-        results[is_private] = iter(batch.facts)
+    shared = await _store_together(both, structs.replace(request, facts=parts[False]), is_private=False)
+    try:
+        private = await _store_together(both, structs.replace(request, facts=parts[True]), is_private=True)
+    except CortexError as error:
+        names = ", ".join(f"facts[{number}]" for number, is_private in enumerate(places) if not is_private)
+        error.message = f"only the shared part is stored ({names}); in the private part, {error.message}"
+        raise
+    results = {False: iter(shared.facts), True: iter(private.facts)}
     stored = [next(results[is_private]) for is_private in places]
     duplicates = sum(fact.duplicate for fact in stored)
     return StoredFacts(facts=stored, stored=len(stored) - duplicates, duplicates=duplicates)

@@ -11,11 +11,12 @@ from typing import Any
 
 from cortex.base import times
 from cortex.base.plurals import format_count
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger.exchange.messages import LogRange, WireLeaf
 from cortex.memory.episodes.model import PATTERN
-from cortex.ops.agents import vouching
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.permissions import Permissions
 
@@ -55,11 +56,13 @@ def find_bulk_removals(tx: Tx, grant: Permissions, key_name: str, part: LogRange
 
 
 def _judge_authors(tx: Tx, grant: Permissions, leaves: Iterable[WireLeaf]) -> str | None:
-    """Keep a person from erasing a colleague's text. A device with a key of its own may be the hub owner's."""
-    erased = [str(leaf.subject) for leaf in leaves if leaf.kind == "erase"]
-    if erased and vouching.is_person(tx, grant):
+    """Keep a device from erasing more than its API key may erase over REST, where it can also open a user's view."""
+    for fact_id in (str(leaf.subject) for leaf in leaves if leaf.kind == "erase"):
+        project = str(query_value(tx, PROJECT_OF_FACT, (fact_id,)))
+        if is_user_project(project) and grant.reach.includes(project):
+            continue
         try:
-            require_own_text(tx, grant.erases_only_for, erased)
+            require_own_text(tx, grant.erases_only_for, [fact_id])
         except Forbidden as error:
             return error.message
     return None
