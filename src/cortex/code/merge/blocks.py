@@ -121,6 +121,9 @@ class _BlockMerger:
             self.has_combined_entries = True
             return _merge_words(texts)
         entry = self._read(ours, heads)
+        # An unrecognized inner block may be an item of a list, which any edit can turn into a different item.
+        if heads and entry is None and not _only_add_lines(texts):
+            return None
         old_parts = base.parts if base else ("", "", "") if entry and INDIVISIBLE not in entry.roles else None
         if not (old_parts and ours.parts and theirs.parts):
             return None
@@ -136,6 +139,11 @@ class _BlockMerger:
         merged = merge_lines(encoded)
         self.has_conflicts |= merged is None
         return (merge_lines_preferring(encoded, self._winner) if merged is None else merged).decode()
+
+
+def _only_add_lines(texts: Three[str]) -> bool:
+    base, ours, theirs = texts.map(lambda text: set(text.splitlines()))
+    return base <= ours & theirs
 
 
 def _skip_blank_lines(text: str, start: int) -> int:

@@ -79,6 +79,12 @@ FUNCTIONS = parse_kinds("""
 """)
 FUNCTION_VALUES = parse_kinds("arrow_function function_expression generator_function")
 
+# List literals. Their items have no identity but their content, unless they are keyed entries.
+SEQUENCES = parse_kinds("""
+    array block_sequence flow_sequence list tuple set array_expression array_creation_expression array_initializer
+    element_value_array_initializer initializer_list literal_value initializer_expression collection_expression
+""")
+
 KEYED_ENTRIES = parse_kinds("""
     pair block_mapping_pair flow_pair keyed_element element_value_pair keyword_argument initializer_pair
     field_initializer pair_pattern

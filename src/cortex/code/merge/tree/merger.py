@@ -9,7 +9,7 @@ from cortex.code.merge.tree.children import merge_children
 from cortex.code.merge.tree.context import Places, refuse_node
 from cortex.code.merge.tree.elements import ElementList, ListElement, read_structure, split_list
 from cortex.code.merge.tree.entry_lists import merge_entries
-from cortex.code.merge.tree.kinds import MERGED_BY_CHILD
+from cortex.code.merge.tree.kinds import KEYED_ENTRIES, MERGED_BY_CHILD, SEQUENCES
 from cortex.code.merge.tree.layout import merge_layout
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.code.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
@@ -64,6 +64,8 @@ class TreeMerger:
             return merged
         if _differ_only_in_layout(nodes.ours, nodes.theirs):
             return nodes.ours.text
+        if not self.is_proposal and (_is_list_item(nodes.base) or _is_key_changed(nodes)):
+            return self._merge_indivisible(nodes)
         try:
             return self._merge_by_kind(nodes, in_statement=in_statement)
         except Unmergeable:
@@ -74,6 +76,15 @@ class TreeMerger:
                 raise
             self.has_shifted_lines = True
             return merged
+
+    def _merge_indivisible(self, nodes: Three[MergeNode]) -> bytes:
+        """Merge an item no further than git would, because one side may have replaced it with a different item."""
+        if (merged := merge_lines(nodes.map(lambda node: node.text))) is not None:
+            return merged
+        if (merged := merge_reformatted(nodes)) is None:
+            raise Unmergeable("both_changed", "both sides changed the same item")
+        self.has_shifted_lines = True
+        return merged
 
     def _merge_by_kind(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
         if not nodes.map(lambda node: node.kind).are_equal():
@@ -187,6 +198,23 @@ class SettlingMerger(TreeMerger):
         texts = nodes.map(lambda node: node.text)
         # If the lines merge cleanly, that would hide the conflict. In that case, treat the whole node as the conflict.
         return merge_lines_preferring(texts, winner) if merge_lines(texts) is None else texts.get(winner)
+
+
+def _is_list_item(node: MergeNode) -> bool:
+    if node.parent is None:
+        return False
+    if node.kind == "document":
+        return sum(sibling.kind == "document" for sibling in node.parent.children) > 1
+    return node.kind == "table_array_element" or (node.parent.kind in SEQUENCES and not _has_key(node))
+
+
+def _is_key_changed(nodes: Three[MergeNode]) -> bool:
+    return _has_key(nodes.base) and not nodes.map(read_name).are_equal()
+
+
+def _has_key(node: MergeNode) -> bool:
+    is_php_entry = node.kind == "array_element_initializer" and node.find_child("=>") is not None
+    return is_php_entry or node.kind in KEYED_ENTRIES or node.kind == "table"
 
 
 def _has_independent_children(nodes: Three[MergeNode]) -> bool:

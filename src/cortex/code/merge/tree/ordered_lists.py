@@ -6,7 +6,7 @@ from cortex.code.merge.tree.context import MergeContext, refuse_node
 from cortex.code.merge.tree.elements import ElementList, ListElement
 from cortex.code.merge.tree.kinds import DATA_LANGUAGES, KEYED_ENTRIES
 from cortex.code.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
-from cortex.code.merge.tree.names import read_name
+from cortex.code.merge.tree.names import read_scalar
 from cortex.code.merge.tree.nodes import MergeNode
 from cortex.code.merge.versions import Three, Unmergeable
 
@@ -44,9 +44,9 @@ def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[
     """Merge a conflicting range element by element. If it has several elements, the result is only a proposal."""
     if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
         raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
-    base, *sides = rows[0].map(lambda element: _read_identity(element.main))
+    base, *sides = rows[0].map(lambda element: _read_scalar_entries(element.main))
     if not context.is_proposal and not all(base <= side for side in sides):
-        raise Unmergeable("both_changed", "one side changed the `id` or `name` of an item that the other side edited")
+        raise Unmergeable("both_changed", "one side changed a value of an object that the other side edited")
     return [context.merge_elements(row, in_statement=True) for row in rows]
 
 
@@ -60,8 +60,6 @@ def _is_same_element(row: Three[ListElement]) -> bool:
     return is_similar and row.map(lambda element: element.kind).are_equal()
 
 
-def _read_identity(item: MergeNode) -> set[bytes]:
-    while item.kind in {"block_sequence_item", "block_node", "flow_node"}:
-        item = item.children[-1]
-    entries = (child for child in item.children if child.kind in KEYED_ENTRIES)
-    return {entry.text for entry in entries if read_name(entry) in {b"id", b"name"}}
+def _read_scalar_entries(argument: MergeNode) -> set[bytes]:
+    """Return the entries that may identify an object that is matched by position."""
+    return {child.text for child in argument.children if child.kind in KEYED_ENTRIES and read_scalar(child)}

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from cortex.code.merge.deadline import check_deadline
+from cortex.code.merge.diff import match_items
 from cortex.code.merge.results import Side
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree.context import MergeContext
@@ -21,10 +22,11 @@ from cortex.code.merge.versions import Three, Unmergeable, VersionName
 
 def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: ListRule) -> bytes:
     keyed = match_elements(lists, rule)
+    moved = _find_moved_keys(keyed)
     merged = {
         key: element
         for key in keyed.base | keyed.ours | keyed.theirs
-        if (element := _combine(context, Three(*(version.get(key) for version in keyed)), lists))
+        if (element := _combine(context, Three(*(version.get(key) for version in keyed)), lists, is_moved=key in moved))
     }
     _check_replacements(context, keyed, merged)
     layout_side = _find_layout_side(keyed)
@@ -36,8 +38,22 @@ def merge_unordered(context: MergeContext, lists: Three[ElementList], rule: List
     return join_elements(space_elements(order, keyed, merged, places), lists, rule.separator, layout_side)
 
 
+def _find_moved_keys(keyed: Three[KeyedElements]) -> set[ElementKey]:
+    """Return the keys that a side moved. Imports are left out, because formatters sort them."""
+    base = [key for key, element in keyed.base.items() if not _is_import(element)]
+    moved = set[ElementKey]()
+    for side in (keyed.ours, keyed.theirs):
+        in_place = {base[place] for place, _ in match_items(base, list(side))}
+        moved |= (side.keys() & base) - in_place
+    return moved
+
+
+def _is_import(element: ListElement) -> bool:
+    return any(node.kind in IMPORTS for node in (element.main, *element.main.list_ancestors()))
+
+
 def _combine(
-    context: MergeContext, versions: Three[ListElement | None], lists: Three[ElementList]
+    context: MergeContext, versions: Three[ListElement | None], lists: Three[ElementList], *, is_moved: bool
 ) -> MergedElement | None:
     """Merge the versions of one element. Return None if it was deleted."""
     base, ours, theirs = versions
@@ -49,6 +65,9 @@ def _combine(
         if base and ours and theirs:
             remark = merge_layout(Three(base.remark, ours.remark, theirs.remark))
             return MergedElement(context.merge_elements(Three(base, ours, theirs)), gap, remark)
+        if base and is_moved:
+            reason = f"one side moved {_quote_element(base)}, and the other deleted it"
+            raise Unmergeable("deleted_and_changed", reason)
         if base:
             _check_deletion(base, survivor, lists, "theirs" if ours else "ours")
             return None
