@@ -113,8 +113,6 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
     hint = report.advise_on_empty_project(outcome)
     targets = await _split_request(stores, request)
     is_private = all(store is stores.private for store, _ in targets)
-    skips_server = is_private and stores.client and not selector.ids
-    outcome.uploads_left = await _find_user_facts(stores, selector.containing or "") if skips_server else {}
     for store, own_request in targets:
         try:
             erasure.parts.append(await store.plan_bulk(own_request))
@@ -128,14 +126,13 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         erasure.parts += await uploaded_copies.plan_filtered(stores, stores.copies, selector, erasure.parts)
     previews = [part.preview for part in erasure.parts if part.preview is not None]
     selection.check_digest(request.if_digest, selection.combine_previews(previews).digest)
-    if selector.agent is not None or selector.all_projects:
-        outcome.unselected = [preview.unselected for preview in previews]
+    may_leave_out = selector.agent is not None or selector.all_projects
+    outcome.unselected = [preview.unselected for preview in previews if may_leave_out]
     # Skip an empty part, because a device's API key may not be allowed to confirm a bulk removal.
     erasure.parts = [part for part in erasure.parts if part.ids]
     ids = [fact_id for part in erasure.parts for fact_id in part.ids]
-    if is_private and isinstance(stores.shared, LocalStore) and not selector.ids:
-        matches = await selection.select_ids(stores.shared.ctx, selector)
-        outcome.user_facts_left = sorted(set(matches).difference(ids))
+    if is_private and not selector.ids:
+        await _find_skipped(erasure, selector, ids)
     if isinstance(request, DeleteProject):
         erasure.deleted_project = check_name(request.name)
         if not (erasure.parts or outcome.list_servers_left()):
@@ -147,6 +144,16 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         copies = await stores.shared.ctx.database.read(partial(select_unerased, fact_ids=ids))
         erasure.parts[:0] = await _plan_hub_copies(stores.shared, copies, follows_moves=erasure.follows_moves)
     return erasure
+
+
+async def _find_skipped(erasure: Erasure, selector: selection.FactSelector, selected: list[str]) -> None:
+    """Name the shared facts that an erasure in the private project `user` leaves out."""
+    shared = erasure.stores.shared
+    if isinstance(shared, LocalStore):
+        matches = await selection.select_ids(shared.ctx, selector)
+        erasure.outcome.user_facts_left = sorted(set(matches).difference(selected))
+    else:
+        erasure.outcome.uploads_left = await _find_user_facts(erasure.stores, selector.containing or "")
 
 
 async def _find_user_facts(stores: Stores, text: str) -> dict[str, list[str]]:
