@@ -66,7 +66,7 @@ def edit_worktree(workspace: Workspace, root: Path) -> list[float]:
         lines[place : place + 5] = other[len(other) // 2 :][:15]
         (root / path).write_bytes(b"".join(lines))
         started = time.perf_counter()
-        recording.record_paths(workspace.store, tree, row, [path])
+        recording.record_paths(workspace.store, tree, row, {path: True})
         recording.claim_changes(workspace.store, row, [path], root.name)
         seconds.append(time.perf_counter() - started)
     return seconds

@@ -190,10 +190,11 @@ class Git:
         quoted = "".join('"' + "".join(f"\\{byte:03o}" for byte in os.fsencode(path)) + '"\n' for path in files)
         return self.run(*self.disable_filters(), "hash-object", "--stdin-paths", stdin=quoted.encode()).split()
 
-    def list_dirty(self) -> list[tuple[str, bool]]:
+    def list_dirty(self, *, with_staged_deletions: bool = True) -> list[tuple[str, bool]]:
         """Return all submodules and the paths that `git status` reports, each with whether it is tracked."""
         options = ("--porcelain", "-z", "--untracked-files=all", "--no-renames", "--ignore-submodules=all")
         lines = self.run(*self.disable_filters(), "status", *options).split("\0")[:-1]
+        lines = [line for line in lines if with_staged_deletions or not line.startswith("D ")]
         submodules = self.list_tracked().submodules if (self.root / ".gitmodules").exists() else ()
         return [(line[3:], not line.startswith("??")) for line in lines] + [(path, True) for path in submodules]
 

@@ -107,6 +107,15 @@ def test_pre_shell_hook_saves_work_without_a_permission_decision(shop, host, run
     assert read_files(shop) == WORK | {"c": "c2"}
 
 
+def test_pre_shell_hook_skips_a_file_that_is_no_longer_tracked(shop, run_hook):
+    shop.git("rm", "-q", "--cached", "a")
+    shop.write({".gitignore": "a\n", "a": "private"})
+
+    run_hook()
+
+    assert [each.version for each in shop.ask(jobs.ShowFileHistory(path="a")).versions] == [1]
+
+
 def test_cursor_gets_no_decision_from_the_hook_of_claude_code(shop, run_hook, capfd):
     shop.write(WORK)
 

@@ -131,6 +131,20 @@ def manual_watcher(repository):
             yield polling
 
 
+def test_a_file_that_becomes_ignored_gets_no_new_version(repository, manual_watcher):
+    repository.write({"local": "public"}).ask(jobs.ListFiles())
+    manual_watcher.poll()
+
+    repository.write({".gitignore": "local\n", "local": "private", "a": None})
+    deadline = time.monotonic() + 120
+    with closing(work_file.open_work_file(find_folder(repository) / "work.db")) as db:
+        while not db.execute("SELECT count(*) FROM version WHERE path = 'a' AND oid IS NULL").get:
+            assert time.monotonic() < deadline
+            manual_watcher.poll()
+
+    assert [each.version for each in repository.ask(jobs.ShowFileHistory(path="local")).versions] == [1]
+
+
 def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, manual_watcher, monkeypatch):
     task = repository.add_worktree("task")
     refresh = DiskTree.refresh

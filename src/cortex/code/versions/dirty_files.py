@@ -48,12 +48,14 @@ def keep_dirty_files(folder: Path, root: Path, budget_mb: int, deadline: float) 
             for start in range(0, len(changed), _BATCH_FILES):
                 if start and time.monotonic() > deadline:
                     raise TimedOut(f"{len(changed) - start:,} uncommitted files of {root} were not saved in time")
-                recording.record_paths(store, tree, row, changed[start : start + _BATCH_FILES], cause)
+                batch = dict.fromkeys(changed[start : start + _BATCH_FILES], True)
+                recording.record_paths(store, tree, row, batch, cause)
     coverage.note_hook(folder)
 
 
 def _list_dirty(git: Git) -> Iterator[str]:
-    for path, is_tracked in git.list_dirty():
+    # After `git rm --cached`, git lists the file again as untracked, unless it is ignored.
+    for path, is_tracked in git.list_dirty(with_staged_deletions=False):
         if submodule := git.open_submodule(path) if is_tracked else None:
             yield from (f"{path}/{inner}" for inner in _list_dirty(submodule))
         elif is_tracked or not (path.endswith("/") or is_in_tool_folder(git.root, path)):

@@ -40,7 +40,7 @@ class EarlyEdits:
         if tree.git and edited:
             tree.head = tree.git.read_head()
             row = store.find_row(tree) or recording.register_tree(store, tree)
-            recording.record_paths(store, tree, row, [path for path in edited if paths.printable(path) == path])
+            recording.record_paths(store, tree, row, {path: True for path in edited if paths.printable(path) == path})
 
     def close(self) -> None:
         self._tree.close()

@@ -7,7 +7,7 @@ Versions are therefore recorded once and in order, even if several observers rep
 import os
 import stat
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -47,12 +47,17 @@ def record_tree(store: TreeStore, tree: DiskTree) -> StoredTree:
         row = register_tree(store, tree)
         cause = "found"
     changes = compare_files(store.list_files(row), tree.files) if row.revision != tree.revision else []
-    record_paths(store, tree, row, [change.path for change in changes], cause)
+    record_paths(store, tree, row, {change.path: change.new is not None for change in changes}, cause)
     return row
 
 
-def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Iterable[str], cause: str = "seen") -> None:
-    """Add a version for each path that differs from its latest version, and record the tree's commit."""
+def record_paths(
+    store: TreeStore, tree: DiskTree, row: StoredTree, paths: Mapping[str, bool], cause: str = "seen"
+) -> None:
+    """Add a version for each path that differs from its latest version, and record the tree's commit.
+
+    `paths` maps each path to whether it belongs to the tree. A file at any other path is ignored, and is not recorded.
+    """
     waiting = deque(paths)
     # Files from the first scan are dated at the tree's creation.
     at = row.created_at if cause == "found" else ""
@@ -63,7 +68,8 @@ def record_paths(store: TreeStore, tree: DiskTree, row: StoredTree, paths: Itera
             while waiting and size < _TRANSACTION_BYTES_MAX:
                 with suppress(OSError):  # do not treat an unreadable file as deleted; `code status` lists it
                     version, content = read_disk_file(tree, waiting.popleft())
-                    _record_file(store, tree, row, replace(version, cause=cause, at=batch_at), content)
+                    if paths[version.path] or not version.blob:
+                        _record_file(store, tree, row, replace(version, cause=cause, at=batch_at), content)
                     size += len(content or b"")
         store.budget.enforce()
     if tree.head.commit and tree.head != (row.branch, row.commit):

@@ -247,7 +247,7 @@ class WorktreeWatcher:
         def record(changes: Sequence[SeenChange]) -> None:
             tree.apply(changes)
             deleted_at.update({change.path: time.monotonic() for change in changes if not change.new})
-            recording.record_paths(self._store, tree, row, [change.path for change in changes if change.new])
+            recording.record_paths(self._store, tree, row, {change.path: True for change in changes if change.new})
 
         now = time.monotonic()
         tree.refresh(record, ignore_progress)
@@ -257,7 +257,7 @@ class WorktreeWatcher:
         if now - last > _DELETIONS_QUIET_SECONDS or now - first > _DELETIONS_SECONDS_MAX:
             reported = [*reported, *deleted_at]
             worktree.deleted_at = {}
-        recording.record_paths(self._store, tree, row, reported)
+        recording.record_paths(self._store, tree, row, {path: path in tree.files for path in reported})
 
     def _close(self, worktree: _Worktree) -> None:
         _end_early_edits(worktree)

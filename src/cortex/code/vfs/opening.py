@@ -119,7 +119,15 @@ class VersionedTree:
             chosen = [latest]
         else:
             chosen = self._list_state(path, at and parse_moment(at))
-        return {each.path: each for each in chosen if each.blob}
+        return {each.path: each for each in chosen if each.blob and (version or at or not self.is_outdated(each))}
+
+    def is_outdated(self, latest: FileVersion) -> bool:
+        """Check whether an ignored file has content on disk that its latest version lacks."""
+        if isinstance(self.tree, DiskTree) and latest.path not in self.tree.files:
+            with suppress(OSError):
+                on_disk, _ = recording.read_disk_file(self.tree, latest.path)
+                return on_disk.blob not in {None, latest.blob}
+        return False
 
     def require(self, path: str, version: int | None = None, at: str | None = None) -> dict[str, FileVersion]:
         """Select files like `select`, but raise NotFound if there are none."""

@@ -42,7 +42,7 @@ def restore_files(ctx: JobContext, job: jobs.RestoreFiles) -> results.RestoredFi
         current = {} if job.folder else target.select(to)
         errors: dict[str, NotFound | TooLarge | Conflict] = {}
         writes = editing.collect_writes(_plan_writes(source, wanted, current, errors))
-        writes = writes if job.folder else _skip_twins(target, writes, errors)
+        writes = writes if job.folder else _skip_blocked(target, writes, errors)
         if to in errors and not dry_run:
             raise errors[to]
         folder = _check_folder(ctx, job.folder) if job.folder else None
@@ -191,15 +191,17 @@ def _plan_writes(
             yield FileWrite(path, content, loaded.mode, latest.version, loaded.permissions)
 
 
-def _skip_twins(
+def _skip_blocked(
     target: VersionedTree, writes: list[FileWrite], errors: dict[str, NotFound | TooLarge | Conflict]
 ) -> list[FileWrite]:
-    """Skip the files that would overwrite another spelling of their name."""
+    """Skip the files that would overwrite another spelling of their name, or an ignored file's unsaved content."""
     tree = target.tree
     deleted = {file.path for file in writes if file.content is None}
     for path in (file.path for file in writes if file.content is not None and file.path not in tree.files):
         if (twin := tree.respell(path)) in tree.files and twin not in deleted:
             errors[path] = Conflict(f"{path} and {twin} would be one file on this disk", "pass another path as `to`")
+        elif target.is_outdated(target.find_latest(path)):
+            errors[path] = Conflict(f"{path} is ignored, so its content is not saved", "pass another path as `to`")
     return [file for file in writes if file.path not in errors]
 
 

@@ -291,7 +291,8 @@ class Workspace(Resident):
             with work_file.translate_errors(self.work_db.filename), unsynced_transaction(self.work_db) as tx:
                 work_file.count_revision(tx)
                 if row := self.store.find_row(tree):
-                    recording.record_paths(self.store, tree, row, [change.path for change in changes])
+                    paths = {change.path: change.new is not None for change in changes}
+                    recording.record_paths(self.store, tree, row, paths)
                 for listener in self.listeners:
                     listener(self, tree, changes)
 

@@ -208,11 +208,11 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
 
 
 def _refuse_ignored(workspace: Workspace, tree: DiskTree, row: StoredTree, files: Sequence[FileWrite]) -> None:
-    """Refuse to replace an ignored file that Cortex did not write. Saving its old version would make it readable."""
+    """Refuse to replace an ignored file whose content is not recorded. Saving it would make it readable."""
     deleted = FoldedPaths((file.path for file in files if file.content is None and file.path in tree.files), tree.fold)
     for path in (file.path for file in files if file.path not in tree.files and file.path not in deleted):
         entry, _ = targets.read_file(tree.root, path, tree.algorithm)
-        if entry and not workspace.store.read_latest(row, path).blob:
+        if entry and entry.blob != workspace.store.read_latest(row, path).blob:
             message = f"cannot replace {path}: it exists and is ignored, so its content is not saved"
             raise VersionConflict(message, _UNSAVED_HINT)
 
