@@ -7,10 +7,11 @@ from tests.code.sessions.history_shop import commit, name_user, read_status
 from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start, start_virtual
 from tests.repositories import Repository
 
-from cortex.code.flush.jobs import RunFlush, SetCommand
+from cortex.code.flush.jobs import ResolveFlush, RunFlush, SetCommand
 from cortex.code.merge.results import AutoResolution, LineSpan
 from cortex.code.sessions.jobs import ListSessions, ResolveConflict, StartSession, UpdateSession
-from cortex.errors import Conflict
+from cortex.code.vfs.jobs import ForkTree, WriteFile
+from cortex.errors import Conflict, MergeFailed
 from cortex.git.blobs import CONTENT_BYTES_MAX
 from sampling import mark_cases
 
@@ -191,13 +192,29 @@ def test_resolution_that_only_the_commit_needs_is_named(shop: Repository) -> Non
     assert merge(shop, commit=True).auto_resolved == [AutoResolution("app.py", (LineSpan(2, 2),))]
 
 
-def test_merge_of_a_file_that_git_may_not_merge_is_named(shop: Repository) -> None:
-    commit(shop, "Set up", {".gitattributes": "notes.txt -merge\n"})
+@pytest.mark.parametrize("attribute", ["-merge", "binary", "merge=binary"])
+@pytest.mark.parametrize("with_commits", [False, True])
+def test_a_file_that_git_may_not_merge_is_a_conflict(shop: Repository, attribute: str, with_commits: bool) -> None:
+    commit(shop, "Set up", {".gitattributes": f"notes.txt {attribute}\n"})
     commit(start(shop), "Theirs", {"notes.txt": DEBUG})
     commit(shop, "Ours", {"notes.txt": f"{NOTES}end\n"})
-    expected = [AutoResolution("notes.txt", (LineSpan(1, 1),))]
-    assert merge(shop, commit=True, preview=True).auto_resolved == expected
-    assert shop.ask(UpdateSession(session="task")).auto_resolved == expected
+
+    assert list_conflicts(merge(shop, commit=with_commits)) == [("notes.txt", "binary")]
+    with pytest.raises(Conflict, match=r"notes\.txt"):
+        shop.ask(UpdateSession(session="task"))
+    assert merge(shop, commit=with_commits, strategy="theirs").merged is True
+    assert read(shop, "notes.txt") == DEBUG
+    assert shop.git("show", "HEAD:notes.txt") == (DEBUG if with_commits else f"{NOTES}end").strip()
+
+
+def test_a_flush_does_not_merge_a_file_that_git_may_not_merge(shop: Repository) -> None:
+    commit(shop, "Set up", {".gitattributes": "notes.txt -merge\n"})
+    shop.ask(ForkTree(name="draft"))
+    shop.ask(WriteFile(tree="draft", path="notes.txt", content=DEBUG))
+    shop.write({"notes.txt": f"{NOTES}end\n"})
+
+    with pytest.raises(MergeFailed, match="attributes"):
+        shop.ask(ResolveFlush(tree="draft", use="merge"))
 
 
 @pytest.mark.parametrize("is_adopted", [False, True])

@@ -114,6 +114,8 @@ def _merge(plan: FlushPlan, merger: FileMerger, change: PathChange) -> tuple[Fil
     tree = plan.source.tree
     if change.old is None or change.new is None or LINK in {change.old.mode, change.new.mode}:
         raise MergeFailed(f"cannot merge {path}: one side deleted it or has a link there", _CHOOSE_HINT)
+    if merger.is_declared_binary(path):
+        raise MergeFailed(f"cannot merge {path}: git's attributes mark it as binary", _CHOOSE_HINT)
     base = tree.read_blob(ancestor.blob) if ancestor else b""
     if base is None:
         raise MergeFailed(f"cannot merge {path}: the common base version is not stored", _CHOOSE_HINT)

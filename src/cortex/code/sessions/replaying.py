@@ -149,7 +149,7 @@ class CommitWriter:
             base, ours, theirs = (self._workspace.trees.read_blob(entry.blob) if entry else b"" for entry in versions)
         except TooLarge:
             return None
-        if base is None or ours is None or theirs is None:
+        if base is None or ours is None or theirs is None or files.is_declared_binary(path):
             return None
         merge = files.merge(MergeOrder(path, base, ours, theirs))
         if merge is None or merge.content is None:

@@ -85,6 +85,8 @@ class ContentMerger:
         return self.take_side(places, self.choose_side(places, kind, reason))
 
     def _merge_bytes(self, path: str, places: Three[str | None]) -> MergedContent:
+        if self._files.is_declared_binary(path):
+            return self._take_winner(places, "binary", "both sides changed a file that git's attributes mark as binary")
         base, ours, theirs = map(read_shareable, self.trees, places, strict=True)
         if ours is None or theirs is None or (places.base and base is None):
             if (content := self._merge_secrets_file(path, places)) is not None:

@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Callable
+from contextlib import suppress
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -11,6 +12,7 @@ from cortex.base.system.limited_process import LimitedProcess
 from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_BYTES_MAX, MERGER_MODULE, MergeOrder, UseCheckOrder
 from cortex.code.workspaces.workspace import Workspace
+from cortex.errors import Unavailable
 
 _CACHE_BYTES_MAX = 4 << 20
 
@@ -23,8 +25,16 @@ class FileMerger:
 
     def __init__(self, workspace: Workspace, check_cancelled: Callable[[], None]) -> None:
         self._answers = _answers.setdefault(workspace, {})
+        self._git = workspace.trees.git
         self._check_cancelled = check_cancelled
         self._process: ChildProcess | None = None
+
+    def is_declared_binary(self, path: str) -> bool:
+        """Check whether git's attributes forbid merging a file as text."""
+        with suppress(Unavailable):  # merges also work without git
+            output = self._git.run("check-attr", "-z", "merge", "--", path) if self._git else ""
+            return output.endswith(("\0unset\0", "\0binary\0"))
+        return False
 
     def merge(self, order: MergeOrder) -> FileMerge | None:
         answer = self._ask(order)
