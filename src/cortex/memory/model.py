@@ -137,12 +137,14 @@ class RecordPart(Result, frozen=True, kw_only=True, omit_defaults=True):
     """The role of a section in a decision record. `headings` are those of the sections that an outcome took in.
 
     If the outcome has no heading of its own, `label` is the line that announces it, such as `**Decision**`.
+    `remarks` has the CRC-32 of each line that came from below the title or from the status. Every excerpt keeps those.
     """
 
     part: Literal["outcome", "detail"]
     status: str = ""
     headings: list[str] = []
     label: str = ""
+    remarks: list[int] = []
 
 
 def read_record_part(fact: Fact) -> RecordPart | None:
@@ -225,7 +227,7 @@ ComparedBy = Literal["meaning", "words"]
 Audience = Literal["private", "local", "shared", "author"]
 # The note on a fact that was stored in the private database.
 PRIVATE_NOTE = "Private: it stays on this machine."
-_AUDIENCE_TEXTS: dict[Audience, str] = {
+AUDIENCE_TEXTS: dict[Audience, str] = {
     "private": PRIVATE_NOTE,
     "local": "Only this machine has it.",
     "shared": "Shared: everyone with access to the project can read it.",
@@ -258,7 +260,7 @@ class StoredFact(WrittenFact, frozen=True, kw_only=True):
         """Return the sentence that says who can read the fact, unless `notes` has it."""
         if self.audience is None or PRIVATE_NOTE in self.notes or is_user_project(self.project):
             return []
-        return [_AUDIENCE_TEXTS[self.audience]]
+        return [AUDIENCE_TEXTS[self.audience]]
 
 
 class RevisionContent(FactFields[str, str], frozen=True, kw_only=True):
@@ -331,10 +333,6 @@ class ForgetReceipt(Result, frozen=True, kw_only=True):
     def exit_code(self) -> int:
         """1 if a server may still have an uploaded copy, or a receipt file the reason of a vote."""
         return 1 if self.reasons_left or self.servers_left else 0
-
-
-# The class's former name, which programs still import.
-Receipt = ForgetReceipt
 
 
 def describe_key_change(fact: Fact, before: str | None, now: str | None, format_id: Callable[[str], str]) -> list[str]:

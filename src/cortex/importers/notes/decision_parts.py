@@ -2,6 +2,7 @@
 
 import itertools
 import re
+import zlib
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
@@ -17,6 +18,8 @@ from cortex.importers.notes.sections import Heading, NoteSection
 
 _LINE_CHARS_MAX = 400
 _STATUS_CHARS_MAX = 60
+# A longer text below the title is an introduction rather than a remark on the record's status.
+_REMARK_CHARS_MAX = 400
 _NAME = rf"(?P<status>{words.STATUS})|(?P<date>{words.DATE})"
 _FIELD_NAME = compile_lazily(rf"(?i)[\W\d_]*+(?:{_NAME})(?: history)?[\W_]*+")
 _FIELD = compile_lazily(rf"(?i)[\W_]*+(?:{_NAME})[*_ ]*+[:：|=–—-][*_: ]*+(?P<value>.*)")
@@ -62,6 +65,7 @@ class DecisionRecord(Struct):
     date: str = ""
     # The headings of the sections that `main` took in, with their marks. Its text has them without.
     headings: list[str] = []
+    remarks: list[int] = []
 
     @property
     def caveat(self) -> str:
@@ -127,6 +131,15 @@ def find_outcome_label(section: NoteSection, body: str) -> str:
         if not (is_code or name.islower()) and _DECISION().fullmatch(_remove_markup(name).lower()):
             return name + (colon or "\n")
     return ""
+
+
+def hash_remarks(record: DecisionRecord, index: int, section: NoteSection, text: str) -> list[int]:
+    """Return `RecordPart.remarks` for a joined section. In any words, these lines may say that the decision is over."""
+    if not (_find_role(section) == "status" or (index in record.unlabelled and len(text) <= _REMARK_CHARS_MAX)):
+        return []
+    lines = [line for line in text.split("\n") if line.strip()]
+    remarks = [line for line in lines if not _DETAILS().fullmatch(_remove_markup(line).partition(":")[0].lower())]
+    return [zlib.crc32(line.encode(errors="replace")) for line in remarks]
 
 
 def _is_decided(section: NoteSection) -> bool:

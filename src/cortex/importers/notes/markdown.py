@@ -53,6 +53,8 @@ FORMATS = frozenset({"markdown", "obsidian", "decisions", *_MARKUP_MODULES})
 
 # A decision's fact takes in the subsections of the decision and its reasons up to this size.
 _DECISION_CHARS_MAX = 8_000
+# A briefing reads no further into a text with its title, so a remark that would end later comes first instead.
+_REMARK_END_MAX = limits.RECALL_FACT_CHARS - 1_000
 _HEADINGS_CHARS_MAX = 2_000
 # The graph stores at most 64 entity names per fact, so extra links go into separate facts.
 _LINKS_PER_FACT = 48
@@ -286,12 +288,16 @@ class _Note:
             heading = "" if index in record.unlabelled else section.path[-1].text
             body = first[0].body if first else ""
             text = _join_label(heading, body) if body or index in optional else ""
+            remarks = decision_parts.hash_remarks(record, index, section, text)
             chars_max = _DECISION_CHARS_MAX if index in optional else sections.IMPORT_SECTION_BYTES_MAX // 2
             chars_max = 0 if record.main in self._withheld_sections and not own else chars_max
             # A section with a secret stays apart, so that it cannot block the decision.
             if text and (len(main.body) + len(text) > chars_max or credentials.find(text)):
                 continue
-            main = structs.replace(main, body=f"{main.body}\n\n{text}".strip("\n"))
+            is_first = remarks and len(main.body) + len(text) > _REMARK_END_MAX
+            joined = f"{text}\n\n{main.body}" if is_first else f"{main.body}\n\n{text}"
+            main = structs.replace(main, body=joined.strip("\n"))
+            record.remarks += remarks
             if heading and text and len("".join(record.headings)) < _HEADINGS_CHARS_MAX:
                 record.headings.append(f"{'#' * section.path[-1].level} {heading}")
             for part in first:
@@ -394,6 +400,7 @@ class _Note:
         record = self._record_of.get(index)
         if record is not None and record.main == index:
             role |= {"status": "accepted" if record.status and not record.caveat else "", "headings": record.headings}
+            role["remarks"] = record.remarks
         if role["part"] == "outcome":
             role["label"] = decision_parts.find_outcome_label(self._sections[index], part.body)
         return {name: value for name, value in role.items() if value}

@@ -1,5 +1,7 @@
 """Excerpts of facts. This module tells `base/excerpts.py` which structure an import gave a fact's text."""
 
+import re
+import zlib
 from collections.abc import Callable, Collection, Iterable
 from itertools import takewhile
 from typing import NamedTuple
@@ -84,14 +86,27 @@ def measure_title(text: str, *, is_section: bool = False, path: object = None) -
     return line.find(": ", max(0, line.find(" > "))) + 1 if is_section else 0
 
 
-def _choose_spans(
-    source: ExcerptSource, fits: Callable[[str], bool], focus: Focus | None, chars_max: int
-) -> list[Span]:
+def _find_remarks(fact: Fact, text: str) -> list[Span]:
+    record = read_record_part(fact)
+    if record is None or not record.remarks:
+        return []
+    lines = re.finditer(r".+", text)
+    return [line.span() for line in lines if zlib.crc32(line[0].encode(errors="replace")) in record.remarks]
+
+
+def _quote_excerpt(fact: Fact, text: str, fits: Callable[[str], bool], focus: Focus | None, chars_max: int) -> str:
+    """Quote the part of a fact's text that fits. A decision is shown with its remarks, or not at all."""
+    source = describe_source(fact, text)
+    remarks = _find_remarks(fact, text)
+    ending = f"\n{excerpts.join_spans(text, remarks)}" if remarks else ""
     if focus is None and source.outcome_at:
         focus = Focus(source.outcome_at, source.outcome_at + chars_max)
     if focus is None:
-        return excerpts.cut_opening(source, fits, chars_max)
-    return excerpts.cut_passage(source, fits, focus)
+        spans = excerpts.cut_opening(source, lambda part: fits(part + ending), chars_max)
+    else:
+        spans = excerpts.cut_passage(source, lambda part: fits(part + ending), focus)
+    excerpt = excerpts.join_spans(text, excerpts.merge_spans([*spans, *remarks]))
+    return quote_lines(GAP if remarks and not fits(excerpt) else excerpt)
 
 
 def shorten_fact(fact: Fact, chars_max: int) -> str:
@@ -116,7 +131,7 @@ def quote_within_chars(fact: Fact, chars_max: int, focus: Focus | None = None) -
 
     if len(fact.content) <= chars_max and fits(fact.content):
         return quote_lines(fact.content)
-    return quote_lines(excerpts.join_spans(fact.content, _choose_spans(describe_source(fact), fits, focus, chars_max)))
+    return _quote_excerpt(fact, fact.content, fits, focus, chars_max)
 
 
 def quote_within_tokens(fact: Fact, tokens_max: int, passage: FactPassage | None = None) -> str:
@@ -124,15 +139,13 @@ def quote_within_tokens(fact: Fact, tokens_max: int, passage: FactPassage | None
     text, focus = passage or (fact.content, None)
     # A briefing reads only RECALL_FACT_CHARS of a text, so its last block may be incomplete.
     chars_max = min(tokens_max * _CHARS_PER_TOKEN_MAX, limits.RECALL_FACT_CHARS - 1)
-    spans = _choose_spans(
-        describe_source(fact, text), lambda part: token_count.count(quote_lines(part)) <= tokens_max, focus, chars_max
-    )
-    return quote_lines(excerpts.join_spans(text, spans))
+    return _quote_excerpt(fact, text, lambda part: token_count.count(quote_lines(part)) <= tokens_max, focus, chars_max)
 
 
 def outline_record(fact: Fact) -> str:
-    """Reduce a decision record to its title and the beginning of its outcome."""
-    return excerpts.join_spans(fact.content, excerpts.cut_outline(describe_source(fact)))
+    """Reduce a decision record to its title, the beginning of its outcome, and its remarks."""
+    spans = [*excerpts.cut_outline(describe_source(fact)), *_find_remarks(fact, fact.content)]
+    return excerpts.join_spans(fact.content, excerpts.merge_spans(spans))
 
 
 def find_focus(text: str, excerpt: str, words: Collection[str] = ()) -> Focus | None:

@@ -86,7 +86,8 @@ class LineWriter:
             chosen = self._choose_by_shares(facts, shared_budget, room, defaults) if shared_budget else facts
             heading, lines = self._fill(chosen, room, defaults)
             shown = [line.fact for line in lines]
-            corrected = fact_lines.find_defaults(shown, self._now)
+            has_cut_record = any(_is_record(line.fact) and "…" in line.text for line in lines)
+            corrected = structs.replace(fact_lines.find_defaults(shown, self._now), has_cut_record=has_cut_record)
             if not is_guess or corrected == defaults:
                 break
             defaults = corrected
