@@ -434,3 +434,54 @@ def test_a_users_complete_export_keeps_the_messages_hidden(ana, tmp_path):
 
         assert "pregnant" not in read_everything(imported)
         assert "camomile" in read_everything(imported)
+
+
+def move(user, link, *cities):
+    """Tell a user's cities in turn, and return the message and the fact of the last one."""
+    for city in cities:
+        text = f"The user lives in {city}."
+        message, _ = user.add([("user", f"I live in {city}"), ("assistant", f"{city} is lovely")], thread=city).facts
+        if link == "key":
+            user.store(text, key="home", source=message.id)
+        else:
+            replaces = {} if city == cities[0] else {"replaces": "K1"}
+            assert user.learn(reply_with(text, f"live in {city}", **replaces)).problems == []
+    return {"message": message.id, "fact": find_id(user, text)}
+
+
+@pytest.mark.parametrize("link", ["key", "learned"])
+def test_forgetting_a_value_hides_the_messages_of_earlier_values(ana, link):
+    receipt = ana.forget(move(ana, link, "Oslo", "Paris", "Rome")["fact"])
+
+    assert ana.recall("Where do I live?").text == ""
+    assert ana.search("live in Oslo or Paris") == []
+    assert len(receipt.messages) == 6
+    assert [message.hidden for message in ana.list_messages(thread="Paris").messages] == [True, True]
+
+
+@pytest.mark.parametrize("erased", ["message", "thread"])
+def test_erasing_the_newer_message_hides_the_older_one(ana, erased):
+    ids = move(ana, "learned", "Paris", "Rome")
+
+    if erased == "message":
+        ana.forget(ids["message"])
+    else:
+        ana.erase(thread="Rome")
+
+    assert ana.recall("Where do I live?").text == ""
+
+
+@pytest.mark.parametrize("link", ["key", "learned"])
+def test_retracting_a_value_leaves_the_earlier_message(ana, link):
+    ana.retract(move(ana, link, "Paris", "Rome")["fact"])
+
+    assert "I live in Paris" in ana.recall("Where do I live?").text
+
+
+def test_forgetting_a_retracted_value_leaves_the_revived_message(ana):
+    rome = move(ana, "key", "Paris", "Rome")["fact"]
+    ana.retract(rome)
+
+    ana.forget(rome)
+
+    assert "I live in Paris" in ana.recall("Where do I live?").text

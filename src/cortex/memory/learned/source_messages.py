@@ -17,6 +17,7 @@ from cortex.memory.gate.states import IS_NOT_HIDDEN
 from cortex.memory.learned.messages import LEARNED_FROM, is_open, list_repeats, list_stating, map_learned
 from cortex.memory.messages.rules import WITHDRAWN, is_message, split_speaker
 from cortex.memory.model import Fact
+from cortex.memory.versions.replacements import ENDING_DIGITS, REPLACED_BY
 
 _NAMED_MAX = 20
 # A reply with one of a fact's distinctive words repeats the fact only if it has this share of all its words.
@@ -46,6 +47,22 @@ _WITH_REPLIES_LEFT = (
     f" WHERE project_id IN (SELECT r.project_id {_USERS_REVISIONS})"
     " AND meta ->> '$.role' = 'assistant' AND fact_id NOT IN (SELECT value FROM json_each(?1)))"
 )
+# The values that preceded these facts of users, directly or not: under their keys, or as facts that they replaced.
+_EARLIER_VALUES = (
+    f"WITH RECURSIVE replaced (id, ending) AS MATERIALIZED (SELECT fact_id,"
+    f""" substr(meta ->> '$."{REPLACED_BY}"', -{ENDING_DIGITS}) FROM revision WHERE retired_at IS NULL"""
+    f" AND project_id IN (SELECT r.project_id {_USERS_REVISIONS}) AND instr(meta, '{REPLACED_BY}')),"
+    f" chain (id) AS (SELECT r.fact_id {_USERS_REVISIONS} AND r.thread IS NULL AND r.type != '{PROGRESS_TYPE}'"
+    f" UNION SELECT replaced.id FROM chain JOIN replaced ON ending = substr(chain.id, -{ENDING_DIGITS})"
+    " UNION SELECT o.fact_id FROM chain CROSS JOIN revision AS r ON r.fact_id = chain.id AND r.retired_at IS NULL"
+    " CROSS JOIN revision AS o ON o.project_id = r.project_id AND o.key = r.key AND o.valid_from < r.valid_from)"
+    " SELECT id FROM chain EXCEPT SELECT value FROM json_each(?1)"
+)
+
+
+def list_earlier_values(tx: Tx, erased_ids: Collection[str]) -> list[str]:
+    """List the values that these facts outdated. Without the later value, their messages would read as current."""
+    return [str(fact_id) for (fact_id,) in tx.execute(_EARLIER_VALUES, (_encode_ids(erased_ids),))]
 
 
 def list_sources(tx: Tx, deleted_ids: Collection[str], kept_text: str = "") -> list[Fact]:
@@ -100,9 +117,9 @@ def describe_hidden(message_ids: Collection[str]) -> list[str]:
     named = ", ".join(list(message_ids)[:_NAMED_MAX]) + (" and more" if len(message_ids) > _NAMED_MAX else "")
     return [
         (
-            f"Recall, search and learning now omit {format_count(len(message_ids), 'message')} that the text came from"
-            f" or that replied to it: {named}. A hidden message stays in its thread until you `forget` its id or"
-            " erase the thread."
+            f"Recall, search and learning now omit {format_count(len(message_ids), 'message')} that the text came from,"
+            f" that replied to it or that it outdated: {named}. A hidden message stays in its thread until you"
+            " `forget` its id or erase the thread."
         )
     ]
 

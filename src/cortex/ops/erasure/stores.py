@@ -17,6 +17,7 @@ from cortex.memory.erasure.erasure_plan import ErasurePlan, ForgottenText, plan_
 from cortex.memory.facts import lookup, team
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.learned.messages import list_remaining_repeats, list_repeats, name_statements
+from cortex.memory.learned.source_messages import list_earlier_values
 from cortex.memory.model import Fact, ForgetReceipt
 from cortex.memory.versions import histories, moves
 from cortex.ops import fields, journal, spelling
@@ -156,7 +157,8 @@ class LocalPart(Struct):
         named_ids = self.selected if plan.follows_moves else []
         statements = await ctx.database.read(partial(name_statements, fact_ids=named_ids))
         # Only a fact knows its message, so the messages are hidden first.
-        outcome.hidden_messages += await hide_sources(ctx, fact_ids)
+        earlier_ids = await ctx.database.read(partial(list_earlier_values, erased_ids=fact_ids))
+        outcome.hidden_messages += await hide_sources(ctx, [*fact_ids, *earlier_ids])
         # While the text exists: drop the reasons of votes, hash the lines for imports, and sample the bytes.
         await commands.prepare(ctx, fact_ids)
         samples = await scrub.take_samples(ctx, fact_ids)
