@@ -89,7 +89,7 @@ def test_a_retired_fact_is_not_revived(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    "extra", [{"score": 3}, {"mapping": {"a": 1}}, {"confidence": 0.9}, {"seq": True}, {"meta": [1]}]
+    "extra", [{"score": 3}, {"mapping": {"score": 1}}, {"confidence": 0.9}, {"seq": True}, {"meta": [1]}]
 )
 def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[str, Any]) -> None:
     path = write(tmp_path, line(content="x", tag="a, b", **extra))
@@ -99,7 +99,7 @@ def test_unknown_key_goes_into_meta_and_is_reported(tmp_path: Path, extra: dict[
     assert found.content == "x"
     assert found.tags == ("a", "b")
     assert found.meta == extra
-    assert repr(next(iter(extra))) in notices(path, "jsonl")
+    assert f"'{next(iter(extra))}" in notices(path, "jsonl")
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.requests import ForgetFacts
 from memory_harness import Memory
 from sampling import examples
 
@@ -113,7 +114,7 @@ def test_different_rows_are_never_merged(memory: Memory, monkeypatch: pytest.Mon
     [
         ({"allowed": False, "limit": 0}, "\nallowed: false\nlimit: 0"),
         ({"position": "Team lead", "comment": "Only in May"}, "\nposition: Team lead\ncomment: Only in May"),
-        ({"updated": "2024-01-02", "score": 0.5, "deleted": False, "extra": {"a": 1}, "area": "n/a"}, ""),
+        ({"updated": "2024-01-02", "score": 0.5, "deleted": False, "extra": {"score": 1}, "area": "n/a"}, ""),
         ({"node_id": "I_kwDOJx8fQ85zT3pLq9Vb2XmR7sYc4HdN", "PIN": "blue"}, ""),
     ],
 )
@@ -210,3 +211,50 @@ def test_an_upgrade_keeps_a_correction(memory: Memory) -> None:
 
     assert list_texts(memory) == ["Not allowed. Ask Ana\nissue: Pushes", "Not allowed. Ask Ben\nissue: Deploys"]
     assert count_changes(import_rows(memory, rows)) == 0
+
+
+GRETA = {"text": "Asked for a refund", "customer": {"name": "Greta", "health": {"diagnosis": "diabetes"}}}
+
+
+def list_contents(memory: Memory) -> list[str]:
+    return [fact.content for fact in memory.call(ListFacts()).facts]
+
+
+@pytest.mark.parametrize("form", ["json", "jsonl", "yaml"])
+def test_nested_fields_are_part_of_the_text(memory: Memory, form: str) -> None:
+    report = import_rows(memory, [GRETA | {"calls": [{"result": "angry"}], "Shop": "Linz"}], form)
+
+    (content,) = list_contents(memory)
+    assert set(content.splitlines()[2:]) == {"customer.health.diagnosis: diabetes", "calls.1.result: angry"}
+    assert content.splitlines()[:2] == ["Asked for a refund (customer: Greta)", "Shop: Linz"]
+    assert report.files[0].notices == []
+
+
+def test_the_report_names_the_nested_fields_that_are_only_in_meta(memory: Memory) -> None:
+    card = {"pin": "4711", "page": "https://a.example/1", "token": {"label": "blue"}}
+
+    report = import_rows(memory, [{"text": "Asked for a refund", "card": card, "metadata": {"age": 55}}], "json")
+
+    assert list_contents(memory) == ["Asked for a refund"]
+    (notice,) = report.files[0].notices
+    assert "'card.pin', 'card.page', 'metadata.age', 'card.token.label'" in notice
+
+
+def test_a_nested_secret_skips_its_record(memory: Memory) -> None:
+    secret = "ghp_" + "a1B2c3D4e5F6" * 3
+
+    report = import_rows(memory, [GRETA | {"login": {"github": [{"value": secret}]}}], "json")
+
+    assert report.lost == 1
+    assert list_contents(memory) == []
+
+
+@pytest.mark.parametrize("text", ["diabetes", "a.example"])
+def test_forget_containing_reaches_nested_fields(memory: Memory, text: str) -> None:
+    rows = [GRETA | {"card": {"page": "https://a.example/1"}}]
+    import_rows(memory, rows, "json")
+
+    memory.call(ForgetFacts(containing=text, yes=True))
+    import_rows(memory, rows, "json")
+
+    assert list_contents(memory) == []

@@ -236,8 +236,11 @@ class _ItemBuilder:
             fields.setdefault("source", self._source)
             project = None if is_fact or self._keeps_projects else fields.pop("project", None)
             self._identify(fields, text, values, project, None if "key" in fields else record_id)
+        own_meta = {name: values[name] for name in layout.matched.get("meta", ()) if not is_fact}
+        self._note_unseen(rest | own_meta, (*text.shown, layout.id))
         if rest:
-            fields["meta"] = self._add_to_meta(fields.get("meta", {}), rest, (*text.shown, layout.id))
+            meta = fields.get("meta", {})
+            fields["meta"] = meta | {f"{key} (2)" if key in meta else key: value for key, value in rest.items()}
         if "record_id" in fields and layout.id is not None:
             is_certain = "id" in layout.matched or (self._may_be_log and columns.is_plain_id(layout.id))
             fields.update(group=owner[0], subject=text.subject, labels=text.labels, is_certain=is_certain)
@@ -257,10 +260,14 @@ class _ItemBuilder:
         if record.group == rest.get("section"):  # the keys above a nested record
             hidden.add("section")
         cells = {name: rest[name] for name in layout.others if name in rest and name not in hidden}
-        if not cells:
+        # Of an object such as a customer, the text has only the name so far.
+        objects = {name: rest[name] for name in text.shown if isinstance(rest.get(name), dict)}
+        if not (cells or objects):
             return text
-        lines = dict(list(record_roles.list_other_cells(cells).items())[:IMPORT_ADDED_COLUMNS_MAX])
-        return text._replace(content="\n".join((text.content, *lines.values())), shown=(*text.shown, *lines))
+        lines = dict(list(record_roles.list_other_cells(cells | objects).items())[:IMPORT_ADDED_COLUMNS_MAX])
+        repeats = {f"{name}.{record_roles.find_name_key(value)}" for name, value in objects.items()}
+        added = [line for name, line in lines.items() if name not in repeats]
+        return text._replace(content="\n".join((text.content, *added)), shown=(*text.shown, *lines))
 
     def _find_delete_operation(self, values: dict[str, Any], layout: _Layout, text: _Text) -> str | None:
         """Detect an entry of a log that deletes a record. In a table, such a row with text may be a task to delete."""
@@ -329,7 +336,7 @@ class _ItemBuilder:
     def list_notices(self) -> Iterator[Notice]:
         if names := [repr(sanitize_label(name)[:40]) for name in self._in_meta]:
             shown = ", ".join(names[:_NAMES_SHOWN]) + (" and more" if len(names) > _NAMES_SHOWN else "")
-            yield Notice(f"kept in meta, which is not searched: {shown} (--column FIELD=NAME assigns a field)")
+            yield Notice(f"kept in meta, which is not searched, but which the fact's readers can see: {shown}")
         if self._has_projects:
             yield Notice(
                 "the project column is part of the text (--column project=NAME stores each row in its project)"
@@ -355,10 +362,10 @@ class _ItemBuilder:
         elif len(self._fact_keys) < _KEYS_COMPARED:
             self._fact_keys[project, key[: limits.KEY_CHARS_MAX]] = person
 
-    def _add_to_meta(self, meta: dict[str, Any], rest: dict[str, Any], shown: tuple[str | None, ...]) -> dict[str, Any]:
-        if len(self._in_meta) <= _NAMES_SHOWN:
-            self._in_meta |= dict.fromkeys(name for name in rest if name not in shown)
-        return meta | {f"{key} (2)" if key in meta else key: value for key, value in rest.items()}
+    def _note_unseen(self, cells: dict[str, Any], shown: tuple[str | None, ...]) -> None:
+        if cells and len(self._in_meta) <= _NAMES_SHOWN:
+            names = map(".".join, record_roles.flatten_cells(cells))
+            self._in_meta |= dict.fromkeys(name for name in names if name not in shown)
 
     def _take_dates(self, rest: dict[str, Any], matched: dict[str, list[str]]) -> dict[str, Any]:
         since, date, until = (

@@ -1,6 +1,7 @@
 """The columns that qualify a record's text: whose record it is, its status, and the details that give it meaning."""
 
 import re
+from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -191,10 +192,30 @@ def describe_record(
     return ("\n" if any("\n" in part for part in parts) else "; ").join(parts), [*descriptions, *details, *remarks]
 
 
+def flatten_cells(values: Mapping[str, Any]) -> dict[tuple[str, ...], Any]:
+    """Map the path of each filled cell to its value, the shortest paths first. List items are numbered from 1."""
+    cells = {}
+    pending: deque[tuple[tuple[str, ...], Any]] = deque(((name,), value) for name, value in values.items())
+    while pending:
+        path, value = pending.popleft()
+        if _is_nested(value):
+            children = value.items() if isinstance(value, dict) else enumerate(value, start=1)
+            pending += (((*path, str(name)), child) for name, child in children)
+        elif value not in (None, "", []):
+            cells[path] = value
+    return cells
+
+
 def list_other_cells(values: Mapping[str, Any]) -> dict[str, str]:
-    """Return a line for each cell that may add to a record's meaning, by its column."""
-    lines = {name: format_cell(name, value) for name, value in values.items() if _is_meaningful(name, value)}
-    return {name: line for name, line in lines.items() if line}
+    """Return a line for each cell that may add to a record's meaning, by its column or a path such as `car.make`."""
+    lines = {}
+    for path, value in flatten_cells(values).items():
+        *parents, name = path
+        if any(_SECRET_NAME.search(columns.normalize_name(parent)) for parent in parents):
+            continue
+        if _is_meaningful(name, value, is_nested=bool(parents)) and (line := format_cell(name, value)):
+            lines[".".join(path)] = ".".join((*parents, line))
+    return lines
 
 
 def format_cell(name: str, value: Any) -> str:
@@ -202,17 +223,20 @@ def format_cell(name: str, value: Any) -> str:
 
     Such a cell stays in `meta`, which has its own check for secrets and allows random ids.
     """
-    is_nested = any(isinstance(part, dict | list) for part in (value if isinstance(value, list) else [value]))
-    if is_nested or _SECRET_NAME.search(columns.normalize_name(name)):
+    if _is_nested(value) or _SECRET_NAME.search(columns.normalize_name(name)):
         return ""
     line = f"{name}: {str(value).lower() if isinstance(value, bool) else _format_text(value)}"
     return "" if credentials.find(line) else line
 
 
-def _is_meaningful(name: str, value: Any) -> bool:
+def _is_nested(value: Any) -> bool:
+    return any(isinstance(part, dict | list) for part in (value if isinstance(value, list) else [value]))
+
+
+def _is_meaningful(name: str, value: Any, *, is_nested: bool) -> bool:
     plain = columns.normalize_name(name)
     text = _format_text(value)
-    if plain in _ROLES and _ROLES[plain][0] not in {"description", "remark"}:
+    if not is_nested and plain in _ROLES and _ROLES[plain][0] not in {"description", "remark"}:
         return False  # `read_qualifiers` shows it if it is set
     if _BOOKKEEPING.search(plain) or name == "column 1":
         # A "Position" or a "Section" in words is the row's subject.
@@ -225,10 +249,14 @@ def has_own_text(names: Sequence[str]) -> bool:
     return any(_ROLES.get(columns.normalize_name(name), ("",))[0] not in {"description", "remark"} for name in names)
 
 
+def find_name_key(value: Mapping[str, Any]) -> str:
+    return next((key for key in _NAME_KEYS if isinstance(value.get(key), str | int)), "")
+
+
 def format_value(value: Any) -> str:
     """Return a short value, or the name of a nested object, as text. Return "" for a placeholder."""
     if isinstance(value, dict):
-        value = next((value[key] for key in _NAME_KEYS if isinstance(value.get(key), str | int)), None)
+        value = value.get(find_name_key(value))
     if isinstance(value, list):
         return ", ".join(filter(None, (format_value(one) for one in value if not isinstance(one, list))))
     text = "" if value is None else " ".join(str(value).split())[:_LABEL_CHARS_MAX]

@@ -17,7 +17,7 @@ def flatten(value: dict[str, Any]) -> dict[str, Any]:
         issue = {"id": value.get("key", value.get("id")), **{name: fields.get(name) for name in _JIRA_FIELDS}}
         issue["description"] = _extract_text(issue["description"]).strip()
         others = {name: inner for name, inner in fields.items() if name not in issue and inner not in (None, "", [])}
-        return issue | {"fields": others} if others else issue
+        return issue | {"meta": {"fields": others}} if others else issue
     if isinstance(value.get("cards"), list) and isinstance(lists := value.get("lists"), list):
         names = {str(one.get("id")): one for one in lists if isinstance(one, dict)}
         cards = [_flatten_card(card, names) if isinstance(card, dict) else card for card in value["cards"]]
@@ -35,7 +35,7 @@ def _flatten_card(card: dict[str, Any], lists: dict[str, dict[str, Any]]) -> dic
     column = card["list"] if isinstance(card.get("list"), dict) else lists.get(str(card.get("idList")), {})
     flat = {name: card[name] for name in _TRELLO_FIELDS if name in card}
     flat |= {"list name": column.get("name"), "closed": card.get("closed") or column.get("closed")}
-    return flat | {"card": {name: inner for name, inner in card.items() if name not in flat}}
+    return flat | {"meta": {"card": {name: inner for name, inner in card.items() if name not in flat}}}
 
 
 def _extract_text(node: Any, depth: int = 0) -> str:
