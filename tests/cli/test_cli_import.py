@@ -43,6 +43,7 @@ def test_import_reports_legacy_agents_and_votes(old: Path) -> None:
         "  the agent 'ann b' was imported as 'ann-b'",
         "  skipped consensus_votes, ann-b on fact 7: its fact was not imported",
         "here: 1 stored, 0 already stored, 0 skipped",
+        "  Only this machine has it.",
     ]
 
 

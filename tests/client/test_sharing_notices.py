@@ -228,3 +228,15 @@ def test_hub_export_names_the_logs_of_devices(server, tmp_path):
     exported = server.call(ExportLedger(path=str(tmp_path / "device.zip"), origin=origin))
     assert exported.entries > 0
     assert exported.unsigned == 0
+
+
+def test_import_says_who_can_read_its_facts(server, tmp_path):
+    (tmp_path / "ana" / "shop" / "scratch.md").write_text("Ben may be let go in March.\n")
+    (tmp_path / "ana" / "shop" / "CLAUDE.local.md").write_text("Call me Ana.\n")
+    assert "Only this machine has it." in succeed("import", "scratch.md")
+    become_client(server)
+
+    assert "Shared: everyone with access to the project can read it." in succeed("import", "scratch.md", "--dry-run")
+    assert succeed("import", "scratch.md", "CLAUDE.local.md").count("Shared: everyone") == 1
+    assert "  scratch.md: Shared: everyone" in succeed("import", "scratch.md", "CLAUDE.local.md")
+    assert "  Private: it stays on this machine." in succeed("import", "scratch.md", "--private")

@@ -204,3 +204,36 @@ def test_export_imports_into_same_views(memory, tmp_path, write, form):
         assert other.import_files([export]).complete
         for user in USERS:
             assert texts(other, user, meta={"kind": "health"}) == [PEANUTS]
+
+
+@pytest.fixture
+def history(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "history.db", autocommit=True)) as connection:
+        connection.execute("CREATE TABLE history (id, memory_id, new_memory, event)")
+        connection.execute("INSERT INTO history VALUES (1, 'a', ?, 'ADD')", (PEANUTS,))
+    return str(tmp_path / "history.db")
+
+
+def test_following_a_history_without_a_named_project_is_refused(memory, history):
+    with pytest.raises(cortex.Invalid, match="--project"):
+        memory.import_files([history], follow=True)
+
+
+def test_a_history_without_a_named_project_is_refused(memory, history):
+    report = memory.import_files([history])
+
+    assert not report.complete
+    assert "--project" in report.files[0].error
+    assert list(memory.list_facts()) == []
+
+
+def test_a_history_goes_into_a_named_project(memory, history):
+    assert memory.import_files([history], project="app").stored == 1
+
+
+def test_a_history_goes_into_a_named_users_view(memory, history):
+    ann = memory.for_user("ann")
+
+    memory.import_files([history], project=ann.project)
+
+    assert [fact.content for fact in ann.list_facts()] == [PEANUTS]

@@ -5,11 +5,13 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
+from cortex.base.user_projects import is_user_project
 from cortex.cli.terminal import Screen, one_line
 from cortex.importers.readers import AGENT_SESSION_FORMATS
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.imports.import_cortex4_votes import TrustImported
 from cortex.ingest.imports.import_request import FileImported, ImportReport
+from cortex.memory.model import AUDIENCE_TEXTS
 
 # If an import has more files than this, only those with losses are listed, and other remarks are grouped.
 _FILES_LISTED = 50
@@ -33,12 +35,23 @@ def render_import(report: ImportReport, screen: Screen) -> Iterator[str]:
     yield from format_skipped_files(report.passed_over)
     projects = sorted({project for file in report.files for project in file.projects}) or [report.project]
     yield f"{_join_first_names(projects)}: {format_counts(report, dry_run=report.dry_run)}"
+    yield from _describe_audiences(report.files)
     unread = sum(file.error is not None for file in report.files) + sum(each.unread for each in report.passed_over)
     if report.lost or unread:
         losses = [format_count(count, noun) for count, noun in ((report.lost, "part"), (unread, "file")) if count]
         yield f"incomplete: {' and '.join(losses)} could not be imported"
     if report.dry_run:
         yield "dry run: nothing was changed"
+
+
+def _describe_audiences(files: list[FileImported]) -> Iterator[str]:
+    """Say who can read the facts. Name the files only if they differ in that."""
+    paths = defaultdict(list)
+    for file in files:
+        if file.audience and not all(map(is_user_project, file.projects)):
+            paths[AUDIENCE_TEXTS[file.audience]].append(file.path)
+    for text, some in paths.items():
+        yield f"  {text}" if len(paths) == 1 else f"  {_join_first_names(some)}: {text}"
 
 
 def _needs_details(file: FileImported) -> bool:

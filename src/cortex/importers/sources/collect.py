@@ -64,6 +64,8 @@ class SourceFile(Struct, frozen=True, kw_only=True):
     shown: str
     name: str
     format: str | None = None
+    # The format in which the file will be read, even if `format` leaves it open. None if it cannot be read.
+    detected: str | None = None
     error: str | None = None
     # Whether its origin limited its readers, as with a direct message, and whether it is an export of several users.
     is_private: bool = False

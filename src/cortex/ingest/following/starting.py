@@ -13,11 +13,12 @@ from cortex.errors import Invalid, NotFound
 from cortex.importers.following import check, checkouts, sources
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.importers.following.stamps import Stamps
+from cortex.importers.sources.collect import SourceFile
 from cortex.ingest.following import files, moves, refresh, sharing
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_files import embed_imported
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
-from cortex.ingest.imports.import_sources import sum_reports
+from cortex.ingest.imports.import_sources import detect_source, sum_reports
 from cortex.ingest.imports.memory_access import MemoryAccess, list_ignored
 from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.ops.consistency import suspend_following
@@ -47,6 +48,9 @@ async def follow_paths(access: MemoryAccess, request: ImportFiles, project: str,
     await refuse_second_names(access.call, request, naming)
     options = {name: value for name in _OPTIONS if (value := getattr(request, name))}
     described = [_describe_path(argument, naming, actor) for argument in request.paths]
+    for argument in request.paths:  # later imports always name their project
+        if refusal := detect_source(SourceFile(path=argument, shown="", name=""), request, naming).error:
+            raise Invalid(refusal)
     ignored = list_ignored(request, naming.home)
     reports = []
     for argument, plain in zip(request.paths, described, strict=True):

@@ -16,6 +16,7 @@ from cortex.ingest.imports.import_reviews import ImportedReviews
 from cortex.ingest.imports.import_task import ImportTask
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
+from cortex.ops.facts.write_guard import find_audience
 from cortex.ops.transfer import private_labels
 from cortex.settings.project_detection import USER
 
@@ -77,17 +78,15 @@ class FileRouter:
             _, decisions, _ = self._state[False]
             return await import_by_user(ctx, source, self._project, self._request, decisions)
         if ctx.settings.is_private_file:
-            return await import_file(self._create_task(_WholeTask, ctx, source, is_private=True))
+            return await _run_task(self._create_task(_WholeTask, ctx, source, is_private=True))
         shared = self._create_task(_PartTask, ctx, source, is_private=False)
         shared.keeps_user = await ctx.private.keeps_user()
         header = await asyncio.to_thread(private_labels.read_page_header, Path(source.path))
         is_user_page = shared.keeps_user and self._request.project is None and header.get("project") == USER
         shared.is_private_page = is_user_page or header.get(private_labels.LABEL) is True
         if shared.is_private_page and ctx.caller.grant.key is None:
-            return await import_file(
-                self._create_task(_WholeTask, await ctx.private.open(ctx), source, is_private=True)
-            )
-        report = await import_file(shared)
+            return await _run_task(self._create_task(_WholeTask, await ctx.private.open(ctx), source, is_private=True))
+        report = await _run_task(shared)
         if not shared.left_private:
             return report
         private = self._create_task(_PartTask, await ctx.private.open(ctx), source, is_private=True)
@@ -101,6 +100,10 @@ class FileRouter:
         return kind(ctx, source, self._project, self._request, copies, decisions, self.reviews, index)
 
 
+async def _run_task(task: ImportTask) -> FileImported:
+    return structs.replace(await import_file(task), audience=await find_audience(task.ctx))
+
+
 def _add_reports(shared: FileImported, private: FileImported) -> FileImported:
     notices = [*(shared.notices if shared.parts else ()), *private.notices, "its private facts stay on this machine"]
     return structs.replace(
@@ -109,6 +112,7 @@ def _add_reports(shared: FileImported, private: FileImported) -> FileImported:
         skips=[*shared.skips, *private.skips],
         notices=list(dict.fromkeys(notices)),
         projects=sorted({*shared.projects, *private.projects}),
+        audience=shared.audience if shared.stored or shared.revised or shared.duplicates else "private",
         error=shared.error or private.error,
         outdated=None if private.failed else shared.outdated,
     )

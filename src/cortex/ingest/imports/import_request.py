@@ -15,6 +15,7 @@ from cortex.importers.sources.collect import STANDARD_INPUT
 from cortex.importers.sources.folders import SkippedFile
 from cortex.ingest.imports.commit_fence import Published
 from cortex.ingest.imports.import_cortex4_votes import TrustImported
+from cortex.memory.model import Audience
 from cortex.ops import fields
 from cortex.ops.operation import Request
 
@@ -38,7 +39,7 @@ class FileImported(Result, frozen=True, kw_only=True):
     interrupted import resumed; the counts cover the entire import. `ended` counts the facts of deleted sections, and
     `personal` the facts with personal data that this run read. `trust` reports on imported agents and votes, and on
     whether the file's ledger is intact. If only single entries were lost, `outdated` has the ids of the facts that
-    they would have updated. Otherwise it is null.
+    they would have updated. Otherwise it is null. `audience` says who can read the facts, as it does for `store`.
     """
 
     path: str
@@ -59,6 +60,7 @@ class FileImported(Result, frozen=True, kw_only=True):
     lost: int = 0
     notices: list[str] = []
     outdated: list[str] | None = None
+    audience: Audience | None = None
 
     @property
     def failed(self) -> bool:

@@ -3,14 +3,14 @@
 import asyncio
 import tempfile
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid
-from cortex.importers import decoding, file_kinds, files
+from cortex.importers import decoding, files
 from cortex.importers.detect import detect
 from cortex.importers.items import ReadOptions
 from cortex.importers.notes import exported, markdown
@@ -35,13 +35,6 @@ def choose_format(path: Path, requested: str | None, options: ReadOptions) -> st
     return exported.FORMAT if may_be_export and exported.is_export(path) else file_format
 
 
-def find_format(path: Path, requested: str | None, options: ReadOptions) -> str | None:
-    """Return the format of a file, or None if it cannot be read. The import then reports why."""
-    with suppress(CortexError, OSError):
-        return requested or file_kinds.find_document_format(path.name) or detect(path, options)
-    return None
-
-
 class ScreenedTarget:
     """An import target that leaves out `<private>` text, and passes transcripts to `import_privately`."""
 
@@ -52,10 +45,7 @@ class ScreenedTarget:
         self._with_unmatched_tag: set[str] = set()
 
     async def import_files(self, sources: Sequence[SourceFile]) -> list[FileImported]:
-        options = self._request.read_options()
-        forms = await asyncio.to_thread(
-            lambda: {one: find_format(Path(one.path), one.format, options) for one in sources}
-        )
+        forms = {source: source.format or source.detected for source in sources}
         reports = {}
         for source, form in forms.items():
             if self._import_privately is not None and (source.is_private or form in _TRANSCRIPT_FORMATS):

@@ -14,9 +14,11 @@ from urllib.parse import unquote
 from msgspec import structs
 
 from cortex.base import limits
+from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError
 from cortex.importers import file_kinds, files
 from cortex.importers.detect import detect
+from cortex.importers.items import ReadOptions
 from cortex.importers.notes import markdown, successors
 from cortex.importers.sources.collect import SourceFile, SourceFiles
 from cortex.importers.sources.folders import LOGSEQ_COPIES, SkippedFile
@@ -25,6 +27,10 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Impo
 from cortex.settings.document_naming import NamingContext, escape_name
 
 _PAGE_COPY = re.compile(rf"(?:^|[/:])logseq/(?:{'|'.join(map(re.escape, LOGSEQ_COPIES))})/")
+_MERGED_USERS = (
+    "cannot keep users apart, because mem0's history.db does not record them; import the results of `get_all` as JSON,"
+    " or pass --project to put the memories of all its users into one project"
+)
 
 
 class ImportTarget(Protocol):
@@ -56,6 +62,7 @@ async def import_sources(
         notion_exports.keep_archive_names(source_files, pages)
         sources, extra_names = await _keep_known_names(source_files, target)
         sources, repeated = await asyncio.to_thread(_join_linked_files, sources, source_files, request)
+        sources = await asyncio.to_thread(lambda: [detect_source(source, request, naming) for source in sources])
         readable = await asyncio.to_thread(_mark_users, [each for each in sources if each.error is None], request)
         # Deleted files end first, so that a file which was moved finds its earlier facts ready to be continued.
         moved = notion_exports.list_moved(sources, pages)
@@ -104,17 +111,34 @@ def _join_linked_files(
     return LinkedFiles(sources, source_files.make_temporary_folder(), request.read_options()).join()
 
 
+def find_format(path: Path, requested: str | None, options: ReadOptions) -> str | None:
+    """Return the format of a file, or None if it cannot be read. The import then reports why."""
+    with suppress(CortexError, OSError):
+        return requested or file_kinds.find_document_format(path.name) or detect(path, options)
+    return None
+
+
+def detect_source(source: SourceFile, request: ImportFiles, naming: NamingContext) -> SourceFile:
+    """Add a file's format. Refuse mem0's history, unless the caller has chosen one place for all its users."""
+    if source.error is not None:
+        return source
+    form = find_format(Path(source.path), source.format, request.read_options())
+    if form == "mem0" and request.project is None and not is_user_project(naming.project):
+        with suppress(CortexError, OSError):  # the file's import reports it
+            if files.is_sqlite(Path(source.path)):
+                return structs.replace(source, error=_MERGED_USERS)
+    return structs.replace(source, detected=form)
+
+
 def _mark_users(sources: list[SourceFile], request: ImportFiles) -> list[SourceFile]:
     """Mark the exports of mem0 if they have several users. Each user may have a file."""
     users: dict[str, set[str]] = {}
     for source in sources:
-        with suppress(CortexError, OSError):  # the file's import reports it
-            form = source.format or file_kinds.find_document_format(source.path)
-            form = form or detect(Path(source.path), request.read_options())
-            if form in {"mem0", "openmemory"}:
-                from cortex.importers.memories.mem0_users import list_users  # few imports need it
+        if source.detected in {"mem0", "openmemory"}:
+            from cortex.importers.memories.mem0_users import list_users  # few imports need it
 
-                users[source.path] = list_users(Path(source.path), form, request.read_options())
+            with suppress(CortexError, OSError):  # the file's import reports it
+                users[source.path] = list_users(Path(source.path), source.detected, request.read_options())
     if len(set().union(*users.values())) < 2:
         return sources
     return [structs.replace(source, has_users=bool(users.get(source.path))) for source in sources]
@@ -133,8 +157,9 @@ async def _import_readable(
         if reason := reasons.get(source.name):
             where = "line 1 (the whole record)" if source.name in superseded else "all rows"
             skip = Skipped(where=where, reason=escape_name(reason), loss=False)
-            form = source.format or file_kinds.find_document_format(source.path) or "markdown"
-            report = report_unread(source.path, form, ended=await target.end_document(source.name))
+            report = report_unread(
+                source.path, source.detected or "markdown", ended=await target.end_document(source.name)
+            )
             reports.insert(position, structs.replace(report, parts=1, skipped=1, skips=[skip]))
     return iter(reports)
 

@@ -13,8 +13,8 @@ from cortex.base.request_base import Run
 from cortex.ingest import privacy
 from cortex.ingest.imports.blaming import BlamingTarget
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
-from cortex.ingest.imports.import_screening import PrivateImport, ScreenedTarget, find_format
-from cortex.ingest.imports.import_sources import ImportTarget, import_sources, sum_reports
+from cortex.ingest.imports.import_screening import PrivateImport, ScreenedTarget
+from cortex.ingest.imports.import_sources import ImportTarget, find_format, import_sources, sum_reports
 from cortex.ops.context import Context
 from cortex.settings import Settings
 from cortex.settings.document_naming import NamingContext
