@@ -8,7 +8,7 @@ IS_SUPPORTED := -c 'import sys; sys.exit(not sys.version.startswith("$(PYTHON_VE
 NEEDS_PYTHON := the tests need Python $(PYTHON_VERSION)
 PYTHON ?= $(shell for p in python$(PYTHON_VERSION) python3; do $$p $(IS_SUPPORTED) && { echo $$p; break; }; done)
 BIN := .venv/bin
-MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/mcp/reading_tools.py
+MADE := src/cortex/methods.py src/cortex/requests.py src/cortex/results.pyi src/cortex/mcp/reading_tools.py
 TYPE_CHECKS := mypy-linux mypy-win32 mypy-darwin
 CHECKS := check-style $(TYPE_CHECKS) check-imports check-security check-generated
 .PHONY: $(CHECKS)

@@ -69,8 +69,8 @@ def list_tested_values(node: ast.AST) -> list[ast.expr | None]:
 def test_no_code_lists_or_tests_the_names_of_operations() -> None:
     """Declare a property in `@operation`, or use the request's type."""
     names = {operation.name for operation in OPERATIONS} | {operation.tool_name for operation in OPERATIONS}
-    # Benchmarks call tools as a client does, and the table of old paths has modules with such names.
-    exempt = re.compile(r"/bench/|/base/aliases\.py$")
+    # Benchmarks call tools as a client does.
+    exempt = re.compile(r"/bench/")
     inspects_name = re.compile(r"operation\.(name|tool_name|method)\.(startswith|endswith|r?partition|r?split)\(")
     written = {
         path: text

@@ -21,8 +21,6 @@ from importlinter.contracts.layers import LayersContract
 
 # Each of these functions imports the module that its first argument names.
 LOADERS = frozenset({"import_module", "__import__", "resolve_name", "run_module"})
-# The table of old paths may name any module.
-OLD_PATHS = "cortex.base.aliases"
 # A file name, and a key of a fact's `meta`.
 NOT_MODULES = frozenset({"cortex.db", "cortex.git"})
 # The resident process runs the whole command line. Any layer may start it, like `python -m cortex`.
@@ -126,7 +124,7 @@ def read_sources() -> dict[str, SourceFile]:
     for path in sorted(_PACKAGE.rglob("*.py")):
         module = ".".join(path.relative_to(_PACKAGE.parent).with_suffix("").parts).removesuffix(".__init__")
         text = path.read_text(encoding="utf-8")
-        if module != OLD_PATHS and _WORTH_PARSING.search(text):
+        if _WORTH_PARSING.search(text):
             sources[module] = SourceFile(text)
     return sources
 

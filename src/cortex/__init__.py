@@ -9,7 +9,7 @@
 
 import sys
 
-from cortex.base import PART_LOADERS, aliases
+from cortex.base import PART_LOADERS
 
 TYPE_CHECKING = False  # Importing this from `typing` would add half of Python's start-up time.
 if TYPE_CHECKING:
@@ -68,7 +68,6 @@ def _load_bench() -> object:
 
 
 PART_LOADERS.update(code=_load_code, bench=_load_bench)
-aliases.install_finder()
 # Python is about to run one of Cortex's background processes. An application's module path is never changed.
 if sys.argv[:1] == ["-m"] and sys.orig_argv[-len(sys.argv)].startswith("cortex."):
     from cortex.base import module_path

@@ -35,7 +35,7 @@ INSERT INTO sqlite_schema VALUES
 """
 DIES_WHILE_REPLACING = """
 import os
-from cortex import maintenance, settings
+from cortex import backup, settings
 from cortex.db import backup
 
 def overwrite(target, source):
@@ -45,7 +45,7 @@ def overwrite(target, source):
     os._exit(9)
 
 backup.overwrite = overwrite
-maintenance.migrate_file(settings.load())
+backup.migrate_file(settings.load())
 """
 
 

@@ -22,7 +22,7 @@ from repositories import CodeHome, Repository
 ROOT = Path(__file__).parents[2]
 HELP_LINES = [[], ["--help"], ["-h"], ["help"]]
 # What `import cortex` loads.
-PACKAGE_MODULES = {"cortex", "cortex.base", "cortex.base.aliases"}
+PACKAGE_MODULES = {"cortex", "cortex.base"}
 
 # Each of these brings many others with it, and no everyday command needs it.
 SLOW_MODULES = {

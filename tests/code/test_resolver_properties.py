@@ -11,7 +11,7 @@ import pytest
 from cortex.bench.code.call_cases import build_tree, list_languages, read_cases, score_language
 from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.cache import ResolverCache
-from cortex.code.resolve.evaluate import memo
+from cortex.code.resolve.evaluate import solver
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.units import UnitId
 
@@ -82,8 +82,8 @@ def test_answers_do_not_depend_on_order_eviction_or_deadlines(seed: int, monkeyp
     calm = Resolver(tree)
     expected = {(ask, unit): ask(calm, unit) for ask, unit in questions}
     clock = itertools.count()
-    monkeypatch.setattr(memo, "time", SimpleNamespace(monotonic=clock.__next__))
-    monkeypatch.setattr(memo, "STACK_QUERIES_MAX", 7)
+    monkeypatch.setattr(solver, "time", SimpleNamespace(monotonic=clock.__next__))
+    monkeypatch.setattr(solver, "STACK_QUERIES_MAX", 7)
     pressed = Resolver(tree, cache=ResolverCache(form_bytes_max=25_000, memo_bytes_max=100_000))
     chance.shuffle(questions)
 

@@ -322,8 +322,8 @@ def test_the_bare_mount_point_of_an_earlier_backup_is_refused(folder, monkeypatc
 
 def test_killed_backup_leaves_no_plain_text_and_is_cleaned_up(folder):
     program = (
-        "import os; from cortex import maintenance, settings;"
-        "maintenance.back_up_all(settings.load(), 'disk/', 'x', lambda *_: os.kill(os.getpid(), 9))"
+        "import os; from cortex import backup, settings;"
+        "backup.back_up_all(settings.load(), 'disk/', 'x', lambda *_: os.kill(os.getpid(), 9))"
     )
 
     assert subprocess.run([sys.executable, "-c", program], check=False).returncode == -signal.SIGKILL

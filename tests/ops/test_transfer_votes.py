@@ -393,7 +393,7 @@ def test_killed_import_resumes_without_double_counting(
     script = f"""
 import os, signal, sys
 from pathlib import Path
-from cortex import limits
+from cortex.base import limits
 from cortex.ops.journal import LocalJournal
 from cortex.ingest.imports import import_cortex4_votes
 from cortex.ingest.imports.import_files import ImportFiles

@@ -1,10 +1,6 @@
-"""Cortex never sends a user to an unrelated package, and survives an upgrade over its former name."""
+"""Cortex never sends a user to an unrelated package."""
 
-import json
 import re
-import shutil
-import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
@@ -26,21 +22,3 @@ def test_the_distribution_keeps_both_commands():
     assert project["name"] == DISTRIBUTION
     assert {"cortex", "cortex-memory"} <= set(project["scripts"])
     assert project["scripts"]["cortex"] == project["scripts"]["cortex-server"]
-
-
-def test_leftovers_of_the_former_package_are_ignored_and_reported(tmp_path, monkeypatch):
-    packages = tmp_path / "site-packages"
-    shutil.copytree(ROOT / "src/cortex", packages / "cortex", ignore=shutil.ignore_patterns("*.pyc.*", "bench"))
-    (packages / "cortex/ops/transfer/import_request.py").write_text("raise SystemExit('an outdated file was loaded')")
-    former = packages / "cortex_memory-0.1.0.dist-info"
-    former.mkdir()
-    (former / "RECORD").write_text("cortex/__init__.py,,")
-    monkeypatch.setenv("PYTHONPATH", str(packages))
-
-    subprocess.run([sys.executable, "-c", "from cortex.ops.transfer.import_request import ImportFiles"], check=True)
-    doctor = subprocess.run([sys.executable, "-m", "cortex", "doctor", "--json"], capture_output=True, check=False)
-
-    (check,) = (check for check in json.loads(doctor.stdout)["checks"] if check["name"] == "package")
-    assert check["ok"]
-    assert check["warning"]
-    assert "pip uninstall cortex-memory " in check["hint"]

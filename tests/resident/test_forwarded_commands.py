@@ -236,7 +236,6 @@ def test_the_thin_client_imports_few_of_our_modules_and_nothing_slow(resident_ma
         "cortex.cli.command_aliases",
         "cortex.cli.thin_client",
         "cortex.base",
-        "cortex.base.aliases",
         "cortex.base.channel",
         "cortex.base.module_path",
     }

@@ -5,8 +5,6 @@ __version__ = "0.5.0"
 BUILD = ""
 
 DISTRIBUTION = "cortex-memory-ledger"
-# On PyPI, this name belongs to an unrelated project.
-FORMER_DISTRIBUTION = "cortex-memory"
 
 
 def describe_version() -> str:

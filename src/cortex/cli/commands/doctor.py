@@ -13,7 +13,6 @@ from msgspec import structs
 from cortex.base import resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
-from cortex.base.version import DISTRIBUTION, FORMER_DISTRIBUTION
 from cortex.cli import sandbox, url_setup
 from cortex.cli.click_classes import Globals, read_globals
 from cortex.cli.load_settings import load
@@ -87,7 +86,6 @@ class DoctorCommand(OperationCommand):
             *_check_prompt_matching(settings),
             *_check_daily_learning(settings),
             *_check_renamed_project(settings),
-            *_check_former_distribution(),
         ]
         # The database's checks include this one, unless there is no database yet or it is on a server.
         checks += [check for check in check_runtime(settings) if check not in checks]
@@ -180,16 +178,6 @@ def _check_daily_learning(settings: Settings) -> list[Check]:
     when = "with a later session" if daily.is_auto else "after a day"
     hint = f"Cortex tries again {when}; to try now, run `cortex learn`"
     return [Check(name="daily learning", ok=True, found=daily.failure, hint=hint, warning=True)]
-
-
-def _check_former_distribution() -> list[Check]:
-    """Report a package of the former name that shares Cortex's files. pip leaves it behind in an upgrade."""
-    packages = Path(__file__).parents[3]
-    if not any(packages.glob(f"{FORMER_DISTRIBUTION.replace('-', '_')}-*.dist-info")):
-        return []
-    message = f"the package {FORMER_DISTRIBUTION} is also installed, and upgrading it would overwrite Cortex"
-    hint = f"run `pip uninstall {FORMER_DISTRIBUTION} {DISTRIBUTION}`, then `pip install .` in Cortex's source folder"
-    return [Check(name="package", ok=True, found=message, hint=hint, warning=True)]
 
 
 def _check_merge_driver() -> list[Check]:
