@@ -67,6 +67,18 @@ def test_folder_stays_out(way, monkeypatch):
     assert {"old-notes/a.md", "old-notes/new.md"} <= set(list_documents())
 
 
+@pytest.mark.parametrize(("old", "new"), [("old-notes", "team-notes"), ("old-notes/deep", "old-notes/low")])
+@pytest.mark.parametrize("command", [("list",), (*DISCOVER, "--yes")])
+def test_folder_stays_out_after_a_rename(old, new, command):
+    subprocess.run(["git", "-c", "user.name=A", "-c", "user.email=a@b", "commit", "-qm", "Add notes"], check=True)
+    cortex(*DISCOVER, "--yes", "--exclude", "old-notes/deep")
+
+    subprocess.run(["git", "mv", old, new], check=True)
+    cortex(*command)
+
+    assert [Path(name).name for name in list_documents()] == ["AGENTS.md", "a.md", "a.md"]
+
+
 @pytest.mark.parametrize("path", ["old-nots", "..", "."])
 def test_path_that_cannot_be_left_out_is_refused(path, home):
     code, _, err = cortex(*DISCOVER, "--yes", "--exclude", path)

@@ -168,6 +168,28 @@ def test_folder_that_was_left_out_stays_out_for_every_clone(company: Company, is
     assert "Use Tcl." in company.list_texts()
 
 
+@pytest.mark.parametrize("has_own_source", [True, False])
+def test_folder_that_was_left_out_stays_out_after_a_rename(company: Company, has_own_source: bool) -> None:
+    ana = company.join("ana")
+    publish(ana, NEW)
+    publish(ana, "Use Perl.\n", "lessons/perl.md")
+    assert "no facts" not in ana.run(*DISCOVER, "--exclude", "lessons")
+    ben = company.join("ben")
+    if has_own_source:
+        ben.run(*DISCOVER)
+
+    ben.git("mv", "lessons", "notes")
+    ben.push()
+    read(ben)
+    publish(ben, "Use Tcl.\n", "notes/tcl.md")
+    read(ben)
+    read(company.join("cy"))
+    ana.git("pull")
+    read(ana)
+
+    assert company.list_texts() == NEW_TEXTS
+
+
 def test_first_briefing_has_the_merged_text(ben: Teammate) -> None:
     publish(ben, NEW)
     briefing = brief(ben, "first")

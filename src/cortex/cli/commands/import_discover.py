@@ -330,16 +330,18 @@ def _import_discovered(
             report = report if dry_run else asyncio.run(followed.import_published())
             listed = {each.file.path for each in files} | {each.path for each in all_skipped}
             all_skipped += [each for each in report.passed_over if each.path not in listed]
-            files += _describe_published(run, report, all_skipped)
+            files += _describe_published(run, report, all_skipped, naming)
     files.sort(key=lambda each: (each.project == project_detection.USER, each.project, each.private))
     return Discovery(imported=not dry_run, files=files, passed_over=all_skipped)
 
 
 def _describe_published(
-    preview: SourceRun, report: ImportReport, skipped: list[SkippedFile]
+    preview: SourceRun, report: ImportReport, skipped: list[SkippedFile], naming: NamingContext
 ) -> Iterator[DiscoveredImport]:
     for file in report.files:
         if found := preview.discovered.get(file.path):
+            if not list_places(name_document(found.path, naming)).isdisjoint(preview.source.left_out):
+                continue
             yield from _describe_file(
                 found, file, preview.previews.get(file.path, []) if report.dry_run else [], skipped
             )

@@ -16,7 +16,7 @@ from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.importers.sources.collect import SourceFile
 from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.following import destinations, shared_versions, sharing, starting
+from cortex.ingest.following import destinations, moves, shared_versions, sharing, starting
 from cortex.ingest.following.files import EXPORT_REFUSAL, is_export
 from cortex.ingest.following.source_run import SourceRun
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
@@ -47,8 +47,9 @@ class DiscoveredSources:
         self.warnings: list[str] = []
         self._followed = self._own and sources.find_source(self._settings, starting.locate_in_main(self._own))
         self.left_out: tuple[str, ...] = ()
-        for name in self._followed.left_out if self._followed else ():
-            self.leave_out(name)
+        if self._followed is not None:
+            for name in moves.trace_left_out(self._followed, ""):
+                self.leave_out(name)
 
     @property
     def is_followed(self) -> bool:

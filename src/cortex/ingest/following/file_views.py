@@ -22,7 +22,7 @@ from cortex.importers.following import check, checkouts
 from cortex.importers.sources import folders
 from cortex.importers.sources.folders import FolderListing, SkippedFile
 from cortex.ingest import privacy
-from cortex.ingest.following import branches
+from cortex.ingest.following import branches, moves
 from cortex.ingest.following.branches import BranchTip, read_git
 from cortex.ingest.following.source_run import SourceRun
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -343,6 +343,15 @@ def _open_git(root: Path) -> Iterator[Git]:
 @asynccontextmanager
 async def open_view(run: SourceRun) -> AsyncIterator[DiskView]:
     """Yield the files that count. Unless they are published, a requested import reads the disk on any branch."""
+    async with _choose_view(run) as view:
+        if run.source.left_out:
+            left_out = await asyncio.to_thread(moves.trace_left_out, run.source, view.commit)
+            run.source = structs.replace(run.source, left_out=left_out)
+        yield view
+
+
+@asynccontextmanager
+async def _choose_view(run: SourceRun) -> AsyncIterator[DiskView]:
     root = check.locate_repository(run.source)
     if root is not None and run.is_published:
         async with _open_published(run, root) as view:

@@ -1,6 +1,7 @@
 """Following a file or folder to the place where git or the user says that it was moved."""
 
 import os
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Literal
 
@@ -11,9 +12,9 @@ from cortex.importers.following import check, checkouts, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource
 from cortex.importers.following.stamps import UNSETTLED, Stamps
 from cortex.ingest.following.branches import read_git
-from cortex.ingest.following.source_run import SourceRun
+from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.settings import Settings
-from cortex.settings.document_naming import escape_name
+from cortex.settings.document_naming import escape_name, get_project_prefix
 
 # The number of moves in a row that are followed at once.
 MOVES_MAX = 10
@@ -54,6 +55,23 @@ def follow_move(run: SourceRun, commit: str) -> Fate:
     sources.change_sources(run.access.settings, move)
     run.source = move(source)
     return "moved"
+
+
+def trace_left_out(source: FollowedSource, commit: str) -> tuple[str, ...]:
+    """Return the places that a source leaves out, and those to which git has moved them."""
+    root = check.locate_repository(source)
+    if root is None or not source.left_out:
+        return source.left_out
+    prefix = get_project_prefix(root, build_naming(source, shared=False))
+    places = [name.removeprefix(prefix) for name in source.left_out]
+    return tuple(sorted({*source.left_out, *(prefix + new for new in list_new_places(root, commit, places))}))
+
+
+def list_new_places(root: Path, commit: str, places: Iterable[str]) -> list[str]:
+    if checkouts.run_git(root, "rev-parse", "--verify", commit or "HEAD") is None:  # there is no commit yet
+        return []
+    traced = (trace_path(root, commit, place) for place in places)
+    return [escape_name(new) for fate, new in traced if fate == "moved"]
 
 
 def find_former_source(settings: Settings, new: FollowedSource) -> FollowedSource | None:

@@ -56,6 +56,7 @@ async def import_documents(run: SourceRun) -> None:
         documents = _ProjectDocuments(run, git, publication, view, record)
         may_import = record.may_publish and not publication.hold
         if may_import:
+            await publication.carry_exclusions()
             await project_record.write_entries(run, await run_git_work(documents.trace_moves))
         await run_git_work(documents.select)
         if may_import:

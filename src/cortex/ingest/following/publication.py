@@ -15,15 +15,16 @@ from cortex.importers.following import checkouts
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.importers.items import sanitize_label
 from cortex.importers.sources import folders
-from cortex.ingest.following import shared_versions
+from cortex.ingest.following import moves, project_record, shared_versions
 from cortex.ingest.following.import_counts import CountImports
+from cortex.ingest.following.project_record import LEFT_OUT, find_start
 from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.team import clone, ordering
 from cortex.ingest.team.clone import TeamRemote
 from cortex.ingest.team.model import ReadTeamMemory, TeamVersion, UpdateTeamMemory
 from cortex.ingest.team.ordering import ImportHold
 from cortex.ingest.team.refresh import run_git_work, watch_branch
-from cortex.settings.document_naming import escape_name, get_project_prefix
+from cortex.settings.document_naming import escape_name, get_project_prefix, list_places
 
 _CLAIMS_MAX = 3
 _REFRESH = "cortex import --refresh --replace"
@@ -58,6 +59,7 @@ class Publication:
             self.hold = ImportHold(ordering.NOT_A_PUBLISHER, is_expected=not self._run.is_requested)
             self._run.state.hold = self.hold.reason
         if not self.hold:
+            await self.carry_exclusions()
             await self.begin(await shared_versions.read_documents(self._run.access.call, self._run.source.project))
 
     async def compare(self) -> None:
@@ -68,6 +70,19 @@ class Publication:
         if not self._run.is_synced:
             self.hold = self.hold or ordering.OFFLINE
         self._run.state.hold = self.hold.reason if self.hold else ""
+
+    async def carry_exclusions(self) -> None:
+        """Leave out the places to which a commit has moved those that the project leaves out."""
+        if self.recorded and self.recorded != self.commit[:40] and not self._run.is_preview:
+            await project_record.declare_origins(self._run, await run_git_work(self._trace_exclusions, self.recorded))
+
+    def _trace_exclusions(self, recorded: str) -> list[str]:
+        run = self._run
+        prefix = project_record.find_prefix(run.source, self._git.root)
+        changed = {place for name in self.list_changed(recorded) for place in list_places(name)}
+        places = [place for place in changed if find_start(run.state, LEFT_OUT.format(name=prefix + place))]
+        moved = moves.list_new_places(self._git.root, self.commit, places) if places else []
+        return [LEFT_OUT.format(name=prefix + place) for place in moved]
 
     async def begin(self, stored: Iterable[str]) -> None:
         """Prepare to write. `stored` has the names of the memory's documents."""
