@@ -149,6 +149,45 @@ def test_every_sheet_of_a_workbook_is_read_or_named(tmp_path: Path) -> None:
         summarize(write(tmp_path, path.read_bytes()[:900]))
 
 
+def write_staff(path: Path, change: Any) -> Path:
+    book = openpyxl.Workbook()
+    sheet = book.worksheets[0]
+    for row in (["Note", "Team", "Pay", "Bonus"], ["Ana leads", "Shop", 91, 9], ["Cy leaves", None, 50, 5]):
+        sheet.append(row)
+    change(sheet)
+    book.save(path)
+    return path
+
+
+def test_hidden_cells_are_not_read(tmp_path: Path) -> None:
+    def hide(sheet):
+        sheet.column_dimensions.group("C", "D", hidden=True)
+        sheet.row_dimensions[3].hidden = True
+
+    path = write_staff(tmp_path / "staff.xlsx", hide)
+
+    assert summarize(path) == [("Ana leads\nTeam: Shop", "")]
+    assert "sheet Sheet: hidden columns are not imported: C, D" in notices(path, "xlsx")
+
+
+def test_a_filtered_row_is_reported_as_unread(tmp_path: Path) -> None:
+    def filter_rows(sheet):
+        sheet.auto_filter.ref = "A1:D3"
+        sheet.auto_filter.add_filter_column(1, ["Shop"])
+        sheet.row_dimensions[3].hidden = True
+
+    entries = summarize(write_staff(tmp_path / "staff.xlsx", filter_rows))
+
+    assert len(entries) == 2
+    assert "sheet Sheet, row 3: a filter hides it; clear the filter to import it" in entries
+
+
+def test_a_merged_cell_counts_for_each_of_its_rows(tmp_path: Path) -> None:
+    entries = summarize(write_staff(tmp_path / "staff.xlsx", lambda sheet: sheet.merge_cells("B2:B3")))
+
+    assert ["Team: Shop" in text for text, _ in entries] == [True, True]
+
+
 def test_yaml_values_stay_text_under_their_keys(tmp_path: Path) -> None:
     text = "python: 3.10\nhome:\n  rules: [no]\n  nas: &n {ip: 10, at: 02:00}\n---\n- {<<: *n, text: x}\n---\na: [\n"
 
