@@ -130,6 +130,18 @@ def test_changes_since_the_export_are_never_overwritten(memory: Memory, folder: 
     assert [(fact.content, fact.tags) for fact in all_facts(memory)] == [("Invoices on Sunday", ["money"])]
 
 
+def test_an_edit_never_rewrites_a_superseded_value(memory: Memory, tmp_path: Path) -> None:
+    memory.store("Logs are kept 7 days", key="logs")
+    folder = export(memory, tmp_path / "export")
+    memory.clock.advance(minutes=1)
+    memory.store("Logs are kept 30 days", key="logs")
+
+    report = edit(memory, folder, "7 days", "14 days")
+
+    assert (report.revised, report.exit_code) == (0, 1)
+    assert sorted(fact.content for fact in all_facts(memory)) == ["Logs are kept 30 days", "Logs are kept 7 days"]
+
+
 @pytest.mark.parametrize("remove", [RetractFact, ForgetFact])
 def test_an_old_export_revives_nothing(memory: Memory, folder: Path, remove: Callable[..., Any]) -> None:
     memory.call(remove(id=all_facts(memory)[0].id))

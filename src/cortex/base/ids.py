@@ -16,6 +16,11 @@ def uuid7(at_us: int, random: bytes | None = None) -> str:
     return f"{ms[:8]}-{ms[8:]}-7{noise[-20:-17]}-{_VARIANT[noise[-16]]}{noise[-15:-12]}-{noise[-12:]}"
 
 
+def read_time_ms(identifier: str) -> int:
+    """Return the time at which a UUIDv7 was made, in milliseconds since the Unix epoch."""
+    return int(to_hex(identifier)[:12], 16)
+
+
 def uuid8(name: str) -> str:
     """Return a UUIDv8 derived from the SHA-256 of `name`, so a name has the same id on every machine."""
     value = int.from_bytes(compute_sha256(name.encode())[:16], "big")

@@ -8,10 +8,10 @@ import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
 
 import msgspec
-from msgspec import Struct, structs
+from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
 from cortex.errors import Invalid, describe_invalid
@@ -53,7 +53,7 @@ class ExportHeader(Struct, frozen=True):
     """The first line of an exported file: the project and the export ID."""
 
     project: str
-    export: str
+    export: Annotated[str, Meta(pattern=r"^[0-9a-f]{8}-[0-9a-f]{4}-")]
 
 
 class ExportedItem(Item, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base import ids, times
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx
 from cortex.importers.items import Item, Skip, check_item
@@ -22,6 +23,7 @@ from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, get_git_state
+from cortex.memory.versions.versions import is_current
 from cortex.ops.facts import replacing
 from cortex.settings.project_detection import USER
 
@@ -94,8 +96,8 @@ class _Merge:
     def _find_added(self) -> list[Fact]:
         """Return the facts that earlier imports of this file stored."""
         first = "SELECT fact_id FROM revision WHERE log = ? AND idx = ? AND number = 1"
-        ids = [str(fact_id) for entry in sorted(self._own_entries) for (fact_id,) in self._tx.execute(first, entry)]
-        stored = document_facts.read_facts(self._tx, ids, self._now, self._task.ctx.reach)
+        added = [str(fact_id) for entry in sorted(self._own_entries) for (fact_id,) in self._tx.execute(first, entry)]
+        stored = document_facts.read_facts(self._tx, added, self._now, self._task.ctx.reach)
         return [fact for _, fact in stored if fact.project == self._project]
 
     def _merge(self, entry: Item | Skip) -> ImportedChange | None:
@@ -144,6 +146,9 @@ class _Merge:
             self._task.duplicates += 1
             self._task.projects.add(fact.project)
             return None
+        if "valid_until" not in edits and self._has_ended_since_export(fact.id):
+            self._task.skip(item.where, f"fact {fact.id[-8:]} was replaced or has ended since the export: export again")
+            return None
         if "meta" in edits and fact.meta and "imported" in fact.meta:
             edits["meta"] = {**(edits["meta"] or {}), "imported": fact.meta["imported"]}
         merged = {name: getattr(fact, name) for name in FACT_FIELDS} | edits
@@ -155,6 +160,11 @@ class _Merge:
         if new.content != fact.content:
             self._reworded.add(fact.id)
         return ImportedChange(structs.replace(new, id=fact.id), fact.revision)
+
+    def _has_ended_since_export(self, fact_id: str) -> bool:
+        micros = ids.read_time_ms(self._file.header.export) * 1000 + 999
+        exported_at = times.from_micros(min(micros, times.to_micros(self._now)))
+        return not is_current(self._tx, fact_id, self._now) and is_current(self._tx, fact_id, exported_at)
 
     def _find_edits(self, item: ExportedItem, history: list[Fact]) -> dict[str, Any] | None:
         """Return the fields that the file changes, or None if one of them was also changed in the database."""
