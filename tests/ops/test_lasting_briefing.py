@@ -102,6 +102,16 @@ def test_a_task_without_a_key_fades_after_two_weeks(memory: Memory) -> None:
     assert len(recall(memory, as_of=START).facts) == 2
 
 
+def test_an_old_task_answers_a_question_about_it(memory: Memory) -> None:
+    memory.store("Renew the certificate", type="task")
+    memory.store("Migrate the queue", type="task", valid_until="2099-01-01T00:00:00Z")
+
+    memory.clock.advance(days=20)
+
+    assert contents(recall(memory)) == ["Migrate the queue"]
+    assert contents(recall(memory, query="renew the certificate")) == ["Renew the certificate"]
+
+
 def test_age_and_order_go_by_the_date_of_the_fact(memory: Memory) -> None:
     memory.store("The office has two floors")
     memory.store("Printers use letter paper", valid_from="2026-01-31T09:00:00Z")

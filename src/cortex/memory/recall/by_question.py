@@ -105,7 +105,7 @@ def _rank_lasting_first(sources: Sequence[FactSource], view: TimeView, facts: li
 
     Keep a recent status only if it ranks first.
     """
-    lasting, passing = fading.split_faded(sources, view, facts)
+    lasting, passing = fading.split_faded(sources, view, facts, is_asked=True)
     if not session_languages.asks_what_was_done(query):
         lasting.sort(key=lambda fact: ranks.is_episode(fact) and not ranks.is_session(fact))
     best = [fact for fact in passing[:1] if fact is facts[0]]

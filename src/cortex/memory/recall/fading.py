@@ -19,12 +19,18 @@ TASK_DAYS = 14
 
 
 def build_lasting_condition(view: TimeView) -> tuple[str, dict[str, str]]:
-    is_old_task = f"r.type = 'task' AND r.valid_from <= :tasks_fade AND (r.key IS NULL OR {file_parts.HAS_RECORD_KEY})"
+    is_open_ended = f"r.valid_until IS NULL AND (r.key IS NULL OR {file_parts.HAS_RECORD_KEY})"
+    is_old_task = f"r.type = 'task' AND r.valid_from <= :tasks_fade AND {is_open_ended}"
     return f"{reading.LASTING} AND NOT ({is_old_task})", {"tasks_fade": subtract_days(view, TASK_DAYS)}
 
 
-def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]) -> tuple[list[Fact], list[Fact]]:
-    """Split facts into lasting facts and fallbacks, and drop faded facts. Fallbacks appear if nothing else matches."""
+def split_faded(
+    sources: Sequence[Source], view: TimeView, facts: Sequence[Fact], *, is_asked: bool = False
+) -> tuple[list[Fact], list[Fact]]:
+    """Split facts into lasting facts and fallbacks, and drop faded facts. Fallbacks appear if nothing else matches.
+
+    If the facts were asked for, an old task is a fallback: it may still be open.
+    """
     traits = reading.read_traits(sources, facts) if facts else {}
     status_fades = subtract_days(view, STATUS_DAYS)
     tasks_fade = subtract_days(view, TASK_DAYS)
@@ -34,10 +40,10 @@ def split_faded(sources: Sequence[Source], view: TimeView, facts: Sequence[Fact]
         if fact.type == "pattern" and not fact.pinned and _is_unsupported(sources, view, fact):
             continue
         trait = traits.get(fact.id)
-        is_old_task = fact.type == "task" and fact.stated_at <= tasks_fade and not _has_chosen_key(fact)
+        is_old_task = fact.type == "task" and fact.stated_at <= tasks_fade and _is_open_ended(fact)
         if fact.pinned or ranks.is_learned(fact) or ranks.is_repeated(fact) or not (trait or is_old_task):
             lasting.append(fact)
-        elif not is_old_task and (trait != reading.STATUS or fact.stated_at > status_fades):
+        elif (is_asked or not is_old_task) and (trait != reading.STATUS or fact.stated_at > status_fades):
             passing.append(fact)
     return lasting, passing
 
@@ -56,8 +62,9 @@ def keep_as_later(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
     return [*lasting, *(fact for fact in reports if traits.get(fact.id) != reading.STATUS)]
 
 
-def _has_chosen_key(fact: Fact) -> bool:
-    return fact.key is not None and not file_parts.is_record_key(fact.key, fact.meta)
+def _is_open_ended(task: Fact) -> bool:
+    """Check whether a task has neither an end nor a fact key that its author chose."""
+    return task.valid_until is None and (task.key is None or file_parts.is_record_key(task.key, task.meta))
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:

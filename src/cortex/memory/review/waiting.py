@@ -251,7 +251,7 @@ def _explain_junk(row: FactRow, tasks_fade: str) -> str | None:
         return None
     if row.trait is not None:
         return _WHY_TRAIT.get(row.trait)
-    if row.type == "task" and row.key is None and row.stated_at <= tasks_fade:
+    if row.type == "task" and row.key is None and row.valid_until is None and row.stated_at <= tasks_fade:
         return f"The task is more than {fading.TASK_DAYS} days old."
     if row.type in ("episode", "task"):
         return None
