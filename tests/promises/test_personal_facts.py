@@ -201,6 +201,21 @@ def test_either_id_forgets_a_fact_that_moved_into_user(ana: Teammate, forgotten:
     assert list_personal(ana) == []
 
 
+@pytest.mark.parametrize("has_private_backup", [False, True])
+def test_restore_keeps_a_fact_that_moved_into_user(ana: Teammate, tmp_path: Path, has_private_backup: bool) -> None:
+    fact_id = ana.store("Bob is on a performance plan")
+    if has_private_backup:
+        ana.store("I like tea", "--project", "user")
+    ana.run("backup", str(tmp_path / "backup.db"))
+    ana.run("revise", fact_id, "--project", "user")
+
+    ana.run("restore", str(tmp_path / "backup.db"))
+
+    assert "Bob is on a performance plan" in list_personal(ana)
+    assert not is_shared(ana, "performance")
+    assert ana.ask("verify")["ok"]
+
+
 def test_move_into_user_erases_a_history_only_on_request(ana: Teammate) -> None:
     fact_id = ana.store("Deploys are on Monday")
     ana.run("revise", fact_id, "Deploys are on Tuesday")

@@ -25,7 +25,7 @@ from cortex.memory.projects import private_record, projects
 from cortex.memory.review import undo_log
 from cortex.memory.sessions import captured
 from cortex.memory.state_records import RECORD_TABLE
-from cortex.memory.versions import histories, replacements
+from cortex.memory.versions import histories, moves, replacements
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60
@@ -479,6 +479,7 @@ class LaterChanges:
                 if not other.is_restored or any(self._may_have_synced(str(old)) for old in replaced)
                 if not self._has_current_version(side, new.id, removals)
             ]
+            wanted += [new.id for new in side.list_newer() if self._has_erased_source(new.id)]
         elif other.is_restored:
             wanted = sorted(self._kept_shares)
         else:
@@ -499,6 +500,13 @@ class LaterChanges:
             if not self.is_current_again(side, last.id):
                 wanted.append(str(last.read_meta(replacements.REPLACED_BY)))
         return halves
+
+    def _has_erased_source(self, private_id: str) -> bool:
+        """Check whether a private fact was moved out of a shared project, whose backup has it but loses it."""
+        shared = self.shared
+        if shared.current is None or shared.lost or private_id not in shared.erased:
+            return False
+        return any(read_version(shared.backup, one) for one in moves.list_erased_sources(shared.current, [private_id]))
 
     def _has_current_version(self, side: Side, fact_id: str, removals: list[Removal]) -> bool:
         """Check whether the restore makes an earlier version of a newer fact current. A copy would double it."""
