@@ -13,6 +13,7 @@ from client_sessions import (
     read_learn_request,
     run_command,
 )
+from kept_chats import begin_chat
 
 from sampling import sample_product
 
@@ -174,6 +175,21 @@ def test_other_runs_are_unaffected(home):
     assert episode.content.startswith(TASK)
     assert f'Task: "{TASK}"' in read_handover(home)
     assert is_briefed(home)
+
+
+def test_turn_in_a_repository_that_is_off_is_not_kept_elsewhere(home):
+    secret = create_repository(home.folder / "secret")
+    (secret / ".cortex.toml").write_text(OFF)
+    session = begin_chat(home)
+    session.work(TASK, "The export is ready.", "export.py")
+
+    session.cwd = secret
+    session.ask("From now on, call the merger Falcon.")
+    session.answer("The merger is drafted.")
+    session.cwd = home.work
+    session.work("Rename the cart module", "Renamed.", "cart.py")
+
+    assert list_files_with_hidden_text(home) == []
 
 
 def test_other_repositories_are_unaffected(home):

@@ -246,10 +246,11 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
     event = event._replace(keeps_conversation=event.keeps and KEEP_CONVERSATIONS in words)
+    visited = event.folder
     if get_action(event.name) != "edit":  # it concerns the files of a tool, wherever they are
         event = event._replace(folder=session_folders.choose_folder(event, flags))
     events.RUN.get().event = event
-    if _is_turned_off(event) or _is_paused():
+    if _is_turned_off(event, visited) or _is_paused():
         return []
     if may_hand_back:
         _hand_back_if_connected(flags, event.folder)
@@ -295,12 +296,15 @@ def _begin_turn(event: Event, flags: dict[str, str]) -> list[str]:
     return unfinished_work.hand_over(event, config)
 
 
-def _is_turned_off(event: Event) -> bool:
-    """Check the setting `hooks`. A session stays off once it was, because its transcript has those turns."""
+def _is_turned_off(event: Event, visited: Path | None = None) -> bool:
+    """Check the setting `hooks`, in the session's folder and in the one that it has entered with `cd`.
+
+    A session stays off once it was, because its transcript has those turns.
+    """
     home = settings.home()
     if off_switch.is_marked(home, [event.session]):
         return True
-    if off_switch.find_origin(event.folder) is None:
+    if not any(map(off_switch.find_origin, {event.folder, visited or event.folder})):
         return False
     # A tool may only visit a repository that is turned off.
     if event.session and get_action(event.name) not in ("edit", "shell"):
