@@ -13,7 +13,7 @@ from client_sessions import (
     read_learn_request,
     run_command,
 )
-from kept_chats import begin_chat
+from kept_chats import KEEP, begin_chat, set_hook_options
 
 from sampling import sample_product
 
@@ -180,6 +180,8 @@ def test_other_runs_are_unaffected(home):
 def test_turn_in_a_repository_that_is_off_is_not_kept_elsewhere(home):
     secret = create_repository(home.folder / "secret")
     (secret / ".cortex.toml").write_text(OFF)
+    home.environ.pop("CORTEX_PROJECT", None)
+    set_hook_options(home, KEEP)
     session = begin_chat(home)
     session.work(TASK, "The export is ready.", "export.py")
 
