@@ -44,7 +44,7 @@ def test_remarks_about_many_files_are_grouped(home: Path) -> None:
         page = f"<nav>Home</nav>\n<h1>Page {number}</h1><p>Some text.</p>\n<footer>About</footer>\n"
         (home / "pages" / f"{number}.html").write_text(page, encoding="utf-8")
 
-    remark, total = drive(["import", str(home / "pages")])[1].decode().splitlines()
+    remark, total, _audience = drive(["import", str(home / "pages")])[1].decode().splitlines()
 
     assert remark.endswith("and 46 more: navigation, or the page's footer")
     assert "51 stored" in total

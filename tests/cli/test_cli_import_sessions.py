@@ -43,10 +43,10 @@ def import_sessions(machine: Home) -> str:
 def test_report_has_no_line_for_each_session(machine: Home) -> None:
     lines = import_sessions(machine).splitlines()
 
-    assert len(lines) <= 4
+    assert len(lines) <= 5
     assert "4 agent sessions" in lines[0]
     assert "a tool call" in lines[1]
-    assert "96 stored" in lines[-1]
+    assert "96 stored" in lines[-2]
 
 
 def test_report_lists_only_the_losses_of_a_damaged_session(machine: Home) -> None:
@@ -58,7 +58,7 @@ def test_report_lists_only_the_losses_of_a_damaged_session(machine: Home) -> Non
     assert "session-1.jsonl" in output
     assert "skipped line 49" in output
     assert "incomplete" in output
-    assert len(output.splitlines()) <= 8
+    assert len(output.splitlines()) <= 9
 
 
 def test_turns_never_fill_a_briefing(machine: Home) -> None:
