@@ -235,7 +235,7 @@ def test_other_forms_of_a_time(typed, standard):
 
 
 def test_removal_spells_out_its_cutoff(fact_id):
-    assert "(6 minutes ago)" in type_command("forget --until 6m")
+    assert "(6 minutes ago)" in type_command("forget --until 6min")
 
 
 def test_a_negative_number_stays_in_a_query(fact_id):

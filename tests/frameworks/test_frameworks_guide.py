@@ -63,7 +63,7 @@ def test_python_example(section: str, tmp_path: Path) -> None:
         assert output in run([sys.executable, "-c", BLOCKS[section]], tmp_path, **variables)
 
     assert [result for result in list_tool_results(requests) if result.get("is_error")] == []
-    with cortex.open(home / "cortex.db", home=home, embedder_kind="none") as memory:
+    with cortex.open(tmp_path / "app.db", home=home, embedder_kind="none") as memory:
         assert {hit.fact.project for hit in memory.search("pizza", all_projects=True)} == {project}
 
 

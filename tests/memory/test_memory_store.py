@@ -193,7 +193,7 @@ def test_different_identity_field_makes_a_new_fact(memory: Memory, changed: dict
     assert first.id != second.id
 
 
-@pytest.mark.parametrize("changed", [{"tags": ["t"]}, {"meta": {"a": 1}}, {"source": "s"}, {"confidence": "inferred"}])
+@pytest.mark.parametrize("changed", [{"tags": ["t"]}, {"source": "s"}, {"confidence": "inferred"}])
 def test_tags_and_remarks_alone_do_not_make_a_fact_new(memory: Memory, changed: dict[str, Any]) -> None:
     first = memory.store("one")
 

@@ -145,6 +145,18 @@ class LastInstant(Instant):
         return start if start == end else times.add_seconds(end, seconds=-1e-6)
 
 
+class Cutoff(Instant):
+    """The age from which facts are removed. `6m` is refused, because it takes far more than the six months meant."""
+
+    __slots__ = ()
+
+
+class LastCutoff(Cutoff, LastInstant):
+    """A `Cutoff` that includes its day."""
+
+    __slots__ = ()
+
+
 class ViewInstant(Instant):
     """The time that a read looks at. A date means the start of that day, but `today` means now."""
 
@@ -181,6 +193,8 @@ def decode_custom(kind: type, value: object) -> object:
 def _decode_time(kind: type[Instant], text: str) -> Instant:
     if times.is_stored(text):
         return kind(text)
+    if issubclass(kind, Cutoff):
+        times.refuse_ambiguous_unit(text, "m")
     instant = kind(kind.resolve(text, times.now()))
     if text.strip()[4:5] != "-":
         instant.relative = text

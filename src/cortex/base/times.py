@@ -79,10 +79,7 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     if len(text.strip()) > _TYPED_CHARS_MAX:
         raise Invalid(f"invalid time {text.strip()[:40]!r} (too long)", f"use {ACCEPTED_FORMS}")
     typed = " ".join(text.lower().split())
-    if re.search(r"\d ?M\b", text):
-        raise Invalid(
-            f"ambiguous duration {text.strip()[:40]!r}: M may mean minutes or months", "use the unit min or mo"
-        )
+    refuse_ambiguous_unit(text, "M")
     try:
         span = _read_moments(_respell_time(typed, now, ahead=ahead), parse(now), ahead=ahead)
         if span is not None:
@@ -93,6 +90,13 @@ def read_span(text: str, now: str, *, ahead: bool = False) -> tuple[str, str]:
     except ValueError as error:
         fault = f" ({error})"
     raise Invalid(f"invalid time {text.strip()[:40]!r}{fault}", f"use {ACCEPTED_FORMS}")
+
+
+def refuse_ambiguous_unit(text: str, unit: str) -> None:
+    if re.search(rf"\d[\s.]*{unit}\b", text):
+        raise Invalid(
+            f"ambiguous duration {text.strip()[:40]!r}: {unit} may mean minutes or months", "use the unit min or mo"
+        )
 
 
 def read_zoned(text: str, now: str) -> datetime:

@@ -1,10 +1,13 @@
 """Narrows a caller's permissions: to one user of an application, to none of them, or to a contributor's."""
 
 from dataclasses import replace
+from functools import partial
 
 from cortex.base.user_projects import is_user_project
 from cortex.memory.admission.policy import has_reviewed
 from cortex.ops.context import Context, PrivateHandle
+from cortex.ops.fields import FilteredRequest
+from cortex.ops.node.customers import has_customers, hide_customers
 from cortex.ops.operation import Operation
 
 _NO_PRIVATE_DATABASE = PrivateHandle()
@@ -29,6 +32,19 @@ def hide_app_users(ctx: Context) -> Context:
     if is_user_project(ctx.caller.project):
         return ctx
     return replace(ctx, caller=replace(ctx.caller, grant=ctx.caller.grant.hide_app_users()))
+
+
+async def hide_customers_from_agent(ctx: Context, request: object) -> Context:
+    """Leave an application's customers out of an agent's search, briefing or list of all projects."""
+    caller = ctx.caller
+    if not (caller.face == "mcp" or caller.for_model or caller.shell_agent):
+        return ctx
+    if not (isinstance(request, FilteredRequest) and request.all_projects and request.project_prefix is None):
+        return ctx
+    if not await ctx.database.read(has_customers):  # a limited caller's reads cost more
+        return ctx
+    grant = await ctx.database.read(partial(hide_customers, grant=caller.grant))
+    return replace(ctx, caller=replace(caller, grant=grant))
 
 
 def act_as_agent(ctx: Context, shell_agent: str | None) -> Context:

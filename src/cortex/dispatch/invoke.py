@@ -14,7 +14,7 @@ from cortex.base import limits, metrics, tracing
 from cortex.base.system import forks
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.dispatch.confinement import confine, lower_agent
+from cortex.dispatch.confinement import confine, hide_customers_from_agent, lower_agent
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.errors import CortexError, Forbidden, Internal, Invalid
@@ -95,6 +95,7 @@ async def run_locally[R: Struct](ctx: Context, operation: Operation, request: Re
         if not ctx.caller.grant.is_user_view:
             ctx, request = await spelling.respell_projects(ctx, request)
             ctx, request = await spelling.resolve_aliases(ctx, operation, request)
+            ctx = await hide_customers_from_agent(ctx, request)
     if operation.effect == "write" and ctx.caller.grant.mixed is not None:
         # The journal refuses every change. This also stops a preview, a repeated store and the steps before a commit.
         for project in request.list_targets(ctx.caller.project):

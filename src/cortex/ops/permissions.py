@@ -62,17 +62,17 @@ class Permissions:
     is_lowered: bool = False
 
     def __post_init__(self) -> None:
-        if self.sign_in is not None:
-            object.__setattr__(self, "reach", self.reach.hide(USER_SPELLINGS))
+        if self.sign_in is not None and USER not in self.reach.hidden:
+            object.__setattr__(self, "reach", self.reach.hide(USER_SPELLINGS + self.reach.hidden))
 
     def confine_to(self, project: str) -> Permissions:
         """Narrow the access to a user's project. Raises Forbidden if the caller may not access it."""
         self.check_project(project)
         return replace(self, reach=ProjectAccess((project,)), is_user_view=True)
 
-    def hide_app_users(self) -> Permissions:
-        reach = ProjectAccess(self.reach.patterns, self.reach.prefix, self.reach.hidden, hides_app_users=True)
-        return replace(self, reach=reach)
+    def hide_app_users(self, adapter_projects: tuple[str, ...] = ()) -> Permissions:
+        hidden = self.reach.hidden + adapter_projects
+        return replace(self, reach=ProjectAccess(self.reach.patterns, self.reach.prefix, hidden, hides_app_users=True))
 
     @property
     def is_owner(self) -> bool:
@@ -149,7 +149,8 @@ class Permissions:
             return
         if self.is_user_view:
             raise Forbidden(f"a user's view has no access to the project {name!r}", "leave the project out")
-        if self.reach.hides_app_users and is_user_project(name):
+        is_hidden = is_user_project(name) or (name in self.reach.hidden and name not in USER_SPELLINGS)
+        if self.reach.hides_app_users and is_hidden:
             raise Forbidden(
                 f"{self.credential} has no access to an application's users", self.advise_asking("for their projects")
             )

@@ -16,7 +16,7 @@ from msgspec import Struct, json, structs
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
 from cortex.base.progress import Progress, ignore_progress
-from cortex.base.request_base import Instant, Request, encode_custom
+from cortex.base.request_base import Cutoff, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
@@ -195,7 +195,7 @@ class PostgresStore:
         if key is not None:  # A retry finishes the first attempt's work, but must not erase newer messages.
             claim = build_claim(caller, request, require_operation(request).name, key, times.now())
             before = saved_responses.keep_first_value(self.connections, claim, str(request.before))
-            request = structs.replace(request, before=Instant(before))
+            request = structs.replace(request, before=Cutoff(before))
         return await all_users.expire_messages(
             self.connections,
             caller.grant.reach,

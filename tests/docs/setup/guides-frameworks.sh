@@ -3,7 +3,7 @@ python - <<'END'
 import cortex
 from cortex.integrations.langgraph import CortexStore
 
-with cortex.open() as memory:
+with cortex.open("app.db") as memory:
     store = CortexStore(memory, index={"fields": ["text"]})
     store.put(("users", "ana"), "1", {"text": "I like pizza", "kind": "message"})
     store.put(("users", "ana"), "2", {"text": "I live in Graz", "kind": "message"})

@@ -49,7 +49,7 @@ EXCEPTIONS = {
     "ops.verification.runner.check_schema": "compares the schema with that of an empty database",
     "votes.verification.replay_copy": "creates an empty database, in which votes are replayed",
     "ingest.imports": "compares files with the facts that were imported from them",
-    "memory.changes.facts._select_duplicate_row": "finds out whether an import of a file would store anything new",
+    "memory.changes.facts.find_duplicate_row": "finds out whether an import of a file would store anything new",
     "integrations.hooks.outdated_notes": "quotes a client's own note, and only if its file still has that text",
     "ingest.team.matching": "compares a team's files with their facts",
     "memory.versions.dismissals": "lists withdrawn texts, so that `learn` does not bring them back",

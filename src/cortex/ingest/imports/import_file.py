@@ -148,7 +148,7 @@ async def _import_proposals(task: ImportTask) -> None:
         new = await ctx.database.read(partial(_accept_proposals, task=task, batch=batch, person=person, now=now))
         duplicates = 0
         if new and not task.request.dry_run:
-            command = FactsStored(actor=ctx.caller.actor, at=now, facts=new, proposer=person)
+            command = FactsStored(actor=ctx.caller.actor, at=now, facts=new, proposer=person, by_meta=False)
             duplicates = sum(fact.duplicate for fact in await ctx.journal.commit(command))
         task.duplicates += duplicates
         task.stored += len(new) - duplicates

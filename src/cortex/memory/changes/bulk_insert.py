@@ -23,7 +23,9 @@ class BulkResult(Struct, frozen=True):
     new_project: bool
 
 
-def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> Iterator[BulkResult]:
+def insert_all(
+    tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent], *, by_meta: bool = False
+) -> Iterator[BulkResult]:
     """Store facts, skipping duplicates. The rows are complete only once the iterator is exhausted.
 
     The near-duplicate fingerprints are added after the commit.
@@ -46,7 +48,7 @@ def insert_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> 
         if duplicate_key in taken:
             # The buffer may still hold the earlier copy, or a later value of its fact key.
             buffer.flush()
-            existing = facts.find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor)
+            existing = facts.find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor, by_meta=by_meta)
         if existing is None:
             taken.add(duplicate_key)
             buffer.add(new, project_id, duplicate_key)

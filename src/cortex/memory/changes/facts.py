@@ -21,6 +21,7 @@ from cortex.memory.gate.time_view import TimeView, clamp_clock_step, compute_eff
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
 from cortex.memory.projects import projects
 from cortex.memory.search import near_duplicates
+from cortex.memory.sessions import captured
 from cortex.retrieval.index import full_text
 
 # After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.
@@ -50,6 +51,7 @@ def insert(
     fingerprint: near_duplicates.TextFingerprint | None = None,
     *,
     adds_window: bool = True,
+    by_meta: bool = False,
 ) -> Inserted:
     """Store a fact, unless it is a duplicate.
 
@@ -58,13 +60,14 @@ def insert(
 
     A duplicate is a current fact with the same project, type, content, key, thread and seq. If the caller dated the new
     fact, the validity intervals must be equal too. Otherwise the existing fact must be valid now. A trusted author's
-    fact is never a duplicate of an unvouched fact, because briefings would still set that fact apart.
+    fact is never a duplicate of an unvouched fact, because briefings would still set that fact apart. With
+    `by_meta`, and always in a user's project, the existing fact must also have the new one's `meta` values.
     """
     new = date_from_recording(new, log.ts)
     existing_project = projects.find_number(tx, new.project)
     project_id = projects.create(tx, new.project) if existing_project is None else existing_project
     duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
-    existing = find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor)
+    existing = find_duplicate_row(tx, project_id, duplicate_key, new, log.ts, log.actor, by_meta=by_meta)
     if existing is not None:
         return Inserted(lookup.get_revision(tx, existing), existing, project_id, duplicate=True, new_project=False)
     tx.execute(INSERT_FACT, (new.id, project_id))
@@ -82,14 +85,15 @@ def insert(
     return Inserted(fact, row_id, project_id, duplicate=False, new_project=existing_project is None)
 
 
-def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str) -> str | None:
+def find_duplicate(tx: Tx, new: RevisionContent, now: str, actor: str, *, by_meta: bool = False) -> str | None:
     project_id = projects.find_number(tx, new.project)
     if project_id is None:
         return None
     duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     if query_value(tx, _IS_TAKEN, (duplicate_key,)) is None:
         return None
-    existing = _select_duplicate_row(tx, project_id, duplicate_key, new, compute_effective_now(tx, now), actor)
+    now = compute_effective_now(tx, now)
+    existing = find_duplicate_row(tx, project_id, duplicate_key, new, now, actor, by_meta=by_meta)
     if existing is None:
         return None
     fact_id = query_value(tx, "SELECT fact_id FROM revision WHERE id = ?", (existing,))
@@ -291,19 +295,14 @@ def compute_grams(content: str, key: str | None, tags: str) -> str | None:
     return full_text.build_unspaced_grams(f"{content} {key or ''} {tags}")
 
 
-def find_duplicate_row(
-    tx: Tx, project_id: int, duplicate_key: int, new: RevisionContent, now: str, actor: str
-) -> int | None:
-    """Return the row of the revision that `new` duplicates."""
-    if query_value(tx, _IS_TAKEN, (duplicate_key,)) is None:
-        return None
-    return _select_duplicate_row(tx, project_id, duplicate_key, new, now, actor)
-
-
-# An application filters a user's facts by `meta`, so a fact is no duplicate of one that lacks its fields.
+# Cortex's own members of `meta` that lack the prefix `cortex.`. The second group is its own only in episodes.
+_OWN_META = ("imported", "cortex4", captured.ORIGIN_KEY, captured.SESSION_KEY, captured.STATED_IN_KEY)
+_EPISODE_META = ("episode", "pattern", "asked", "turn_prompts", "changes")
+# Callers filter facts by `meta`, so a fact is no duplicate of one that lacks its fields.
 # An import of a file revises the fields instead. Nor is it one of a fact that was learned from another message.
 _HAS_LABELS = (
-    "NOT EXISTS (SELECT key, type, value FROM json_each(:meta) WHERE key <> 'imported'"
+    f"NOT EXISTS (SELECT key, type, value FROM json_each(:meta) WHERE key NOT IN {_OWN_META}"
+    f" AND NOT (r.type IN ('episode', 'pattern') AND key IN {_EPISODE_META})"
     " AND (key NOT GLOB 'cortex.*' OR key = 'cortex.learned_from')"
     """ AND :meta -> '$."cortex.import"' IS NULL"""
     " EXCEPT SELECT key, type, value FROM json_each(r.meta))"
@@ -316,12 +315,15 @@ _IS_SAME_PROPOSAL = " IS ".join(
 _IS_JUST_WRITTEN = "r.actor = :actor AND r.idx >= (SELECT size FROM ledger_log WHERE id = r.log)"
 
 
-def _select_duplicate_row(
-    tx: Tx, project_id: int, duplicate_key: int, new: RevisionContent, now: str, actor: str
+def find_duplicate_row(
+    tx: Tx, project_id: int, duplicate_key: int, new: RevisionContent, now: str, actor: str, *, by_meta: bool
 ) -> int | None:
+    """Return the row of the revision that `new` duplicates."""
+    if query_value(tx, _IS_TAKEN, (duplicate_key,)) is None:
+        return None
     visible, bindings = TimeView(as_of=None if new.dated else now).to_sql()
     dated = "AND r.valid_from = :valid_from" if new.dated else ""
-    labelled = f"AND {_HAS_LABELS}" if is_user_project(new.project) else ""
+    labelled = f"AND {_HAS_LABELS}" if new.meta and (by_meta or is_user_project(new.project)) else ""
     briefed = ""
     if new.type == audience.PREFERENCE and new.person is not None:
         is_own = audience.build_preference_sql(is_owner=new.person == audience.OWNER)

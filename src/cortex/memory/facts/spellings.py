@@ -8,7 +8,9 @@ from typing import Any
 from cortex.base import letter_case
 from cortex.db.connect import Tx, query_value
 from cortex.memory.admission import policy
+from cortex.memory.facts.application_data import IS_ADAPTER_PROJECT
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.items.names import respell_path
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured
 from cortex.retrieval.index import full_text, small_projects
@@ -34,6 +36,8 @@ def choose_project(tx: Tx, name: str, elsewhere: Sequence[str] = (), reach: Proj
     `elsewhere` lists more spellings, such as those in the private database. The name stays if it exists, or if the
     other spelling would change which API keys see the caller's facts, or lead from a reviewed name to an open project.
     """
+    if (encoded := choose_adapter_project(tx, name, reach)) != name:
+        return encoded
     existing = [*list_projects(tx, name), *elsewhere]
     if name in existing or name.lower() == USER or not reach.includes(name):
         return name
@@ -41,6 +45,18 @@ def choose_project(tx: Tx, name: str, elsewhere: Sequence[str] = (), reach: Proj
         existing = [each for each in existing if policy.is_reviewed(tx, each)]
     accessible = filter(reach.includes, existing)
     return next((each for each in accessible if not projects.would_change_access(tx, name, each)), name)
+
+
+def choose_adapter_project(tx: Tx, name: str, reach: ProjectAccess) -> str:
+    """Return the encoded name for a customer who is spelled as in the application, or else the name itself.
+
+    `Ana` is encoded even if only `ana` exists, who is another customer.
+    """
+    encoded = respell_path(name)
+    if encoded == name or not (reach.includes(name) and reach.includes(encoded)) or projects.has_facts(tx, name):
+        return name
+    sql = f"SELECT {IS_ADAPTER_PROJECT} FROM project AS p WHERE name = ?"
+    return encoded if any(query_value(tx, sql, (each,)) for each in (encoded, *list_projects(tx, name))) else name
 
 
 def list_keys(tx: Tx, project_id: int, key: str) -> list[str]:

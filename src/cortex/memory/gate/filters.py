@@ -8,6 +8,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.facts import pins
+from cortex.memory.facts.application_data import ITEM_TYPE, UNINDEXED_TYPE
 from cortex.memory.facts.lookup import AUTHOR, GIT_AUTHOR, SENDER, VERDICT, VIA_KEY
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.reader import SYSTEM_READER, Reader
@@ -124,8 +125,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
         parts = [*kept_sessions.CONDITIONS[self.sessions], *self._build_projects(bindings)]
         if self.types:
             parts.append(f"r.type IN ({_bind_placeholders('type', self.types, bindings)})")
-        names = _bind_values("tag", map(_build_tag_glob, self.tags), bindings)
-        parts += [f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE value GLOB :{name})" for name in names]
+        parts += [_build_tag_test(f"tag_{number}", tag, bindings) for number, tag in enumerate(self.tags)]
         if self.verdicts:
             parts.append(f"{VERDICT} IN ({_bind_placeholders('verdict', self.verdicts, bindings)})")
         if self.meta is not None:
@@ -205,17 +205,18 @@ def build_system_filters(names: tuple[str, ...] | None) -> Filters:
     return Filters(reader=SYSTEM_READER, projects=names)
 
 
-def _build_tag_glob(tag: str) -> str:
+def _build_tag_test(name: str, tag: str, bindings: dict[str, Any]) -> str:
+    """Match a tag in any case, except on a store's items. Theirs name customers, and `Ana` is not `ana`."""
     from cortex.base.letter_case import build_glob  # imported late: most queries have no tag
+    from cortex.memory.items.names import respell_path
 
-    return build_glob(tag)
-
-
-def _bind_values(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> list[str]:
-    params = {f"{stem}_{number}": entry for number, entry in enumerate(values)}
-    bindings.update(params)
-    return list(params)
+    bindings[name] = build_glob(tag)
+    bindings[f"{name}_path"] = respell_path(tag)
+    test = f"iif(r.type IN {(ITEM_TYPE, UNINDEXED_TYPE)}, value = :{name}_path, value GLOB :{name})"
+    return f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE {test})"
 
 
 def _bind_placeholders(stem: str, values: Iterable[str], bindings: dict[str, Any]) -> str:
-    return ", ".join(f":{name}" for name in _bind_values(stem, values, bindings))
+    params = {f"{stem}_{number}": entry for number, entry in enumerate(values)}
+    bindings.update(params)
+    return ", ".join(f":{name}" for name in params)

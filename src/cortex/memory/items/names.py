@@ -51,6 +51,14 @@ def make_project_name(labels: Iterable[str]) -> str:
     return shorten_path(encode_path(labels), limits.NAME_CHARS_MAX)
 
 
+def respell_path(text: str) -> str:
+    """Return the project name or tag for a path that is spelled as in the application. An encoded one stays."""
+    is_shortened = len(text) == limits.NAME_CHARS_MAX and text[PROJECT_CHARS_KEPT] == "~"
+    if is_shortened or (is_path(text) and encode_path(decode_path(text)) == text):
+        return text
+    return make_project_name(text.split("/"))
+
+
 def make_fact_key(labels: Iterable[str]) -> str:
     return shorten_path(encode_path(labels), limits.KEY_CHARS_MAX)
 

@@ -15,6 +15,7 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory.facts import team
+from cortex.memory.facts.spellings import choose_adapter_project
 from cortex.memory.learned.messages import leave_queue, select_records
 from cortex.memory.model import ForgetReceipt
 from cortex.ops.context import Context
@@ -140,8 +141,8 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
     Shows a preview first. This cannot be undone. To keep the facts of a mistyped project, rename it with `join`
     instead.
     """
-    receipt = cast("ForgottenFacts", await erase(await open_stores(ctx), request))
-    project = check_name(request.name)
+    project = await ctx.database.read(partial(choose_adapter_project, name=check_name(request.name), reach=ctx.reach))
+    receipt = cast("ForgottenFacts", await erase(await open_stores(ctx), structs.replace(request, name=project)))
     followed = await ctx.database.read(partial(team.read_followed, project=project))
     if request.yes and followed:
         await ctx.journal.commit(FollowingStopped(actor=ctx.caller.actor, at=ctx.now(), project=project))

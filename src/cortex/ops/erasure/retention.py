@@ -14,7 +14,7 @@ from typing import Annotated, Any, ClassVar
 from msgspec import UNSET, Meta, UnsetType, structs
 
 from cortex.base import limits, times
-from cortex.base.request_base import Instant, LastInstant
+from cortex.base.request_base import Cutoff, LastCutoff
 from cortex.base.result import Result
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
 from cortex.db.connect import Tx
@@ -43,7 +43,7 @@ from cortex.ops.operation import Access, Order, Request
 # The first time that has an earlier one.
 _EARLIEST = "0001-01-01T00:00:00.000001Z"
 
-SentBefore = Annotated[Instant, Meta(description="Erase the messages from before this date, time or 90d (ago).")]
+SentBefore = Annotated[Cutoff, Meta(description="Erase the messages from before this date, time or 90d (ago).")]
 KeepLearned = Annotated[bool, Meta(description="Keep the facts that were learned from these messages.")]
 
 
@@ -88,7 +88,7 @@ class ForgetMessages(Request[ForgottenFacts], frozen=True, kw_only=True):
         if self.before is UNSET:
             spares_facts = self.keep_learned and self.thread is UNSET
             return structs.replace(erasure, types=[MESSAGE_TYPE]) if spares_facts else erasure
-        until = LastInstant(times.from_micros(times.to_micros(max(self.before, _EARLIEST)) - 1))
+        until = LastCutoff(times.from_micros(times.to_micros(max(self.before, _EARLIEST)) - 1))
         return structs.replace(erasure, types=[MESSAGE_TYPE], until=until)
 
 

@@ -6,7 +6,8 @@ from typing import ClassVar
 
 from msgspec import Struct, json, structs
 
-from cortex.base import limits
+from cortex.base import limits, times
+from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Invalid, RevisionConflict
@@ -70,7 +71,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     because an idempotent request saves its response in the same transaction. `reach` holds the caller's project
     patterns. An error names other facts only if they are in those projects, and not in a `hidden` one.
     With a `proposer`, the facts of reviewed projects become that person's proposals. With `is_stated`, a duplicate is
-    a new statement of its fact, which it is not in an import or a bulk load.
+    a new statement of its fact, which it is not in an import or a bulk load. With `by_meta`, new `meta` values
+    make a new fact.
     """
 
     order: ClassVar[Order] = "gossip"
@@ -83,6 +85,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     audience: Audience | None = None
     proposer: str | None = None
     is_stated: bool = False
+    by_meta: bool = True
 
     def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         for new in self.facts:
@@ -95,7 +98,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         from cortex.ops.facts import proposing  # most databases have only open projects
 
         matched = [new if self._may_change(tx, new) else self._match_key(tx, log, new) for new in self.facts]
-        proposed = proposing.propose_facts(tx, matched, self.proposer, actor=log.actor, now=log.ts)
+        proposed = proposing.propose_facts(
+            tx, matched, self.proposer, actor=log.actor, now=log.ts, by_meta=self.by_meta
+        )
         stored = structs.replace(self, facts=proposed)._store(tx, log)  # noqa: SLF001 - a copy of this command
         return [
             structs.replace(one, notes=[*proposing.describe_waiting(tx, one, log.ts), *one.notes]) for one in stored
@@ -121,7 +126,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     def _insert(
         self, tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: TextFingerprint, *, adds_window: bool
     ) -> Inserted:
-        result = facts.insert(tx, log, self._match_key(tx, log, new), fingerprint, adds_window=adds_window)
+        matched = self._match_key(tx, log, new)
+        result = facts.insert(tx, log, matched, fingerprint, adds_window=adds_window, by_meta=self.by_meta)
         # A text with the same date, or at the same place in a thread, is the same statement.
         if result.duplicate and self.is_stated and not (new.dated or new.thread) and self._may_change(tx, new):
             return result._replace(fact=repeats.record_repeat(tx, log, result.fact))
@@ -175,8 +181,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 
     def _store_bulk(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
         answers: list[StoredFact] = []
+        results = bulk_insert.insert_all(tx, log, self.facts, by_meta=self.by_meta)
         try:
-            answers.extend(_build_bulk_response(tx, log, one) for one in bulk_insert.insert_all(tx, log, self.facts))
+            answers.extend(_build_bulk_response(tx, log, one) for one in results)
         except CortexError as error:
             add_position(error, len(answers))
             raise
@@ -213,8 +220,19 @@ def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[Chai
     former = [one.id for one in ended]
     if fact.slot_before is not None and fact.slot_before != fact.slot_now:
         former.append(fact.slot_before)
-    notes = team.describe_endings(tx, former, fact.id)
+    notes = [*team.describe_endings(tx, former, fact.id), *_describe_gap(tx, fact)]
     return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
+
+
+def _describe_gap(tx: Tx, fact: StoredFact) -> list[str]:
+    """Return a note if a temporary value of a key cuts off one that would have lasted longer."""
+    if fact.valid_until is None or fact.slot_before is None:
+        return []
+    earlier = lookup.get_current(tx, fact.slot_before)
+    if earlier.valid_from > fact.valid_from or (earlier.valid_until or times.LAST) <= fact.valid_until:
+        return []
+    advice = f"To return to {shorten_id(earlier.id)} then, store its text again with this key, valid from that time."
+    return [f"The key will have no value after {fact.valid_until}. {advice}"]
 
 
 def _build_bulk_response(tx: Tx, log: LogAppender, result: bulk_insert.BulkResult) -> StoredFact:

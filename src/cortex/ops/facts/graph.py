@@ -306,7 +306,8 @@ async def relate(ctx: Context, request: RelateEntities) -> StoredFact:
     now = ctx.now()
     fact = _build_relation_fact(request)
     decided = decide(ctx, fact, now, allow_secret=request.allow_secret)
-    command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,), proposer=await find_proposer(ctx))
+    proposer = await find_proposer(ctx)
+    command = FactsStored(actor=ctx.caller.actor, at=now, facts=(decided,), proposer=proposer, by_meta=False)
     stored = (await ctx.journal.commit(command))[0]
     if stored.duplicate and not has_state(stored, "proposed") and strip_records(stored.meta) != fact.meta:
         raise Conflict(

@@ -29,7 +29,7 @@ _WAITS = (
 
 
 def propose_facts(
-    tx: Tx, all_new: Sequence[RevisionContent], person: str, *, actor: str, now: str
+    tx: Tx, all_new: Sequence[RevisionContent], person: str, *, actor: str, now: str, by_meta: bool
 ) -> tuple[RevisionContent, ...]:
     """Turn the new facts of reviewed projects into proposals, unless they repeat an admitted fact."""
     is_reviewed = cache(lambda project: policy.is_reviewed(tx, project))
@@ -46,7 +46,9 @@ def propose_facts(
         return by_key
 
     def propose(new: RevisionContent) -> RevisionContent:
-        if not is_reviewed(new.project) or (not new.replaces and facts.find_duplicate(tx, new, now, actor)):
+        if not is_reviewed(new.project):
+            return new
+        if not new.replaces and facts.find_duplicate(tx, new, now, actor, by_meta=by_meta):
             return new
         if new.type in application_data.TYPES:  # an adapter could not read it back by its key
             raise Forbidden(

@@ -24,7 +24,7 @@ def match_key(tx: Tx, log: LogAppender, new: RevisionContent, *, may_revise: boo
     for row_id in near_duplicates.find_same_text(tx, new.project, new.content, has_key=new.key is None):
         same = lookup.get_revision(tx, row_id)
         repeat = structs.replace(new, key=same.key)
-        if same.id in new.replaces or facts.find_duplicate(tx, repeat, log.ts, log.actor) != same.id:
+        if same.id in new.replaces or facts.find_duplicate(tx, repeat, log.ts, log.actor, by_meta=True) != same.id:
             continue
         if new.key is None:
             return repeat

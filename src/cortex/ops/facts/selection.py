@@ -10,7 +10,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
-from cortex.base.request_base import Run
+from cortex.base.request_base import LastCutoff, Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, Invalid
@@ -51,6 +51,7 @@ Containing = Annotated[
         max_length=limits.QUERY_BYTES_MAX,
     ),
 ]
+Until = Annotated[LastCutoff, Meta(description="Only facts dated up to this time. A date includes that day.")]
 Digest = Annotated[
     str, Meta(description="The `digest` from a preview. Fail if the selection has changed since.", max_length=64)
 ]
@@ -85,7 +86,7 @@ class FactSelector(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
         | None
     ) = None
     since: fields.Since | None = None
-    until: fields.Until | None = None
+    until: Until | None = None
     whole_project: Annotated[bool, Meta(description="Every fact of the project.")] = False
     project: fields.Project | None = None
     all_projects: fields.AllProjects = False

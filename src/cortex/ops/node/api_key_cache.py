@@ -12,12 +12,12 @@ from msgspec import structs
 from cortex.base import limits, times
 from cortex.base.project_patterns import MixedAccess
 from cortex.base.system import server_state
-from cortex.base.user_projects import USER_PROJECT_GLOB
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.node import api_keys
+from cortex.ops.node.customers import has_customers, hide_customers
 from cortex.ops.node_state.api_key_expiry import has_expired
 from cortex.ops.node_state.api_key_records import list_key_agents
 from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
@@ -118,11 +118,11 @@ def _protect_app_users(tx: Tx, grant: Permissions) -> Permissions:
     """Leave an application's users out of "all projects" for a person who is not a maintainer."""
     if grant.allows("admin") or "*" not in (grant.reach.patterns or ["*"]):
         return grant
-    if not query_value(tx, "SELECT 1 FROM project WHERE name GLOB ? LIMIT 1", (USER_PROJECT_GLOB,)):
+    if not has_customers(tx):
         return grant  # a limited caller's reads cost more
     from cortex.ops.agents import vouching  # imported late: it loads the voting modules
 
-    return grant.hide_app_users() if vouching.is_person(tx, grant) else grant
+    return hide_customers(tx, grant) if vouching.is_person(tx, grant) else grant
 
 
 class KeyAdmission:
