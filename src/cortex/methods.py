@@ -747,7 +747,7 @@ class Methods:
 
         It keeps its date and pin, and a private fact stays private. It gets a new id, with you as its author and
         without votes. Forgetting either id erases both. The text stays readable in the old project, unless you pass
-        `erase_source`.
+        `erase_source` or move it into the private project `user`.
         """
         return await self.call(MoveFact(**_drop_unset(locals())))
 

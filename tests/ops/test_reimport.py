@@ -290,14 +290,14 @@ def test_a_changed_record_is_replaced_when_a_second_person_uses_its_id(memory: M
     assert list_texts(memory) == ["ana: Gave it up", "ben: Has a cat"]
 
 
-@pytest.mark.parametrize("query", [None, "Repaint the fence"])
-def test_an_old_task_with_an_id_fades_from_briefings(memory: Memory, query: str | None) -> None:
+def test_an_old_task_with_an_id_fades_from_briefings(memory: Memory) -> None:
     take(memory, "n.csv", "id,type,text\n1,task,Repaint the fence\n")
-    assert "fence" in memory.call(Recall(query=query)).text
+    assert "fence" in memory.call(Recall()).text
 
     memory.clock.advance(days=30)
 
-    assert "fence" not in memory.call(Recall(query=query)).text
+    assert "fence" not in memory.call(Recall()).text
+    assert "fence" in memory.call(Recall(query="Repaint the fence")).text
 
 
 @pytest.mark.parametrize(
