@@ -11,7 +11,7 @@ from cortex.errors import Forbidden, NotFound
 from cortex.integrations.anthropic import CortexMemoryTool
 from cortex.integrations.langgraph import CortexStore
 from cortex.integrations.openai_agents import CortexSession
-from cortex.requests import AddPerson, ListFacts, SearchFacts
+from cortex.requests import AddPerson, ListFacts, NewFact, SearchFacts, StoreFacts
 from memory_harness import Memory
 from nodes import run_server
 from suites import needs_package
@@ -64,6 +64,33 @@ def test_project_erases_only_the_customer_as_spelled(local: SyncCortex, prefix: 
         local.delete_project(f"{prefix}/Ana", yes=True)
 
     assert list_customers(local, prefix) == {"ana", "auth0|7"}
+
+
+def test_customers_who_differ_in_unicode_form_stay_apart(local: SyncCortex) -> None:
+    store = CortexStore(local)
+    for customer in ("Jos\u00e9", "Jose\u0301"):
+        store.put(("users", customer), "note", {"text": "Prefers tea"})
+
+    local.delete_project("langgraph/users/Jose\u0301", yes=True)
+
+    assert store.list_namespaces() == [("users", "Jos\u00e9")]
+
+
+def test_tag_finds_an_item_that_no_adapter_wrote(local: SyncCortex) -> None:
+    fact = local.store("Order more tea", type="store-item", tags=["Urgent"])
+
+    assert [each.id for each in local.list_facts(tags=["Urgent"])] == [fact.id]
+
+
+@pytest.mark.parametrize("team", ["shop", "acme/shop"])
+def test_many_customers_do_not_hide_a_team_with_their_prefix(memory: Memory, team: str) -> None:
+    memory.store("Checkout failed for the team", project=team)
+    items = [NewFact(content="Checkout failed", project=f"acme/u{number}", type="store-item") for number in range(150)]
+    memory.call(StoreFacts(facts=items))
+
+    facts = memory.call(ListFacts(all_projects=True), face="mcp").facts
+
+    assert [fact.project for fact in facts] == [team]
 
 
 def test_contributor_cannot_read_customers(tmp_path: Path) -> None:

@@ -39,6 +39,17 @@ def test_a_decision_is_never_briefed_without_its_remark(memory, tmp_path, place,
     assert [text for text in texts if "RabbitMQ > Decision" in text and "we no longer" not in text] == []
 
 
+def test_a_long_status_leaves_room_for_the_decision(memory, tmp_path):
+    reviews = "\n\n".join(f"Reviewed again in week {number}, and found to be in order." for number in range(45))
+    import_record(memory, tmp_path, f"## Status\n\nAccepted\n\n{reviews}\n\n{UPDATE}\n\n{DECISION}")
+
+    text = memory.recall().text
+
+    assert "week 20" not in text
+    assert "queue jobs in RabbitMQ" in text
+    assert "we no longer" in text
+
+
 def test_a_briefing_says_how_to_read_a_cut_decision(memory, tmp_path):
     import_record(memory, tmp_path, f"{DECISION}\n\n{UPDATE}")
 

@@ -183,8 +183,12 @@ def test_move_into_user_leaves_no_shared_text(ana: Teammate, node: Node, role: s
     if role == "device":
         sync(ana)
 
-    assert "Private" in ana.run("revise", fact_id, "--project", "user")
+    if role == "device":  # the erasure reaches every node
+        assert "--erase-source" in ana.run("revise", fact_id, "--project", "user", code=1)
+    output = ana.run("revise", fact_id, "--project", "user", *(["--erase-source"] if role == "device" else []))
 
+    assert "Private" in output
+    assert "now shares" not in output
     assert list_personal(ana) == ["Bob is on a performance plan"]
     assert not has_text(node.db, "performance")
     assert not has_text(ana.home / ".cortex/cortex.db", "performance")
@@ -216,9 +220,12 @@ def test_restore_keeps_a_fact_that_moved_into_user(ana: Teammate, tmp_path: Path
     assert ana.ask("verify")["ok"]
 
 
-def test_move_into_user_erases_a_history_only_on_request(ana: Teammate) -> None:
+@pytest.mark.parametrize("was_moved", [False, True])
+def test_move_into_user_erases_a_history_only_on_request(ana: Teammate, was_moved: bool) -> None:
     fact_id = ana.store("Deploys are on Monday")
     ana.run("revise", fact_id, "Deploys are on Tuesday")
+    if was_moved:
+        fact_id = ana.ask("revise", fact_id, "--project", "other")["id"]
 
     assert "--erase-source" in ana.run("revise", fact_id, "--project", "user", code=1)
     assert list_personal(ana) == []

@@ -149,7 +149,7 @@ class Permissions:
             return
         if self.is_user_view:
             raise Forbidden(f"a user's view has no access to the project {name!r}", "leave the project out")
-        is_hidden = is_user_project(name) or (name in self.reach.hidden and name not in USER_SPELLINGS)
+        is_hidden = is_user_project(name) or (self.reach.is_hidden(name) and name not in USER_SPELLINGS)
         if self.reach.hides_app_users and is_hidden:
             raise Forbidden(
                 f"{self.credential} has no access to an application's users", self.advise_asking("for their projects")

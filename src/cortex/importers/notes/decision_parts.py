@@ -20,6 +20,7 @@ _LINE_CHARS_MAX = 400
 _STATUS_CHARS_MAX = 60
 # A longer text below the title is an introduction rather than a remark on the record's status.
 _REMARK_CHARS_MAX = 400
+_REMARK_LINES_MAX = 20
 _NAME = rf"(?P<status>{words.STATUS})|(?P<date>{words.DATE})"
 _FIELD_NAME = compile_lazily(rf"(?i)[\W\d_]*+(?:{_NAME})(?: history)?[\W_]*+")
 _FIELD = compile_lazily(rf"(?i)[\W_]*+(?:{_NAME})[*_ ]*+[:：|=–—-][*_: ]*+(?P<value>.*)")
@@ -138,7 +139,11 @@ def hash_remarks(record: DecisionRecord, index: int, section: NoteSection, text:
     if not (_find_role(section) == "status" or (index in record.unlabelled and len(text) <= _REMARK_CHARS_MAX)):
         return []
     lines = [line for line in text.split("\n") if line.strip()]
+    lines[_REMARK_LINES_MAX:-_REMARK_LINES_MAX] = []
     remarks = [line for line in lines if not _DETAILS().fullmatch(_remove_markup(line).partition(":")[0].lower())]
+    # Of a long list of changes, the newest is the first or the last.
+    while len(remarks) > 2 and len("".join(remarks)) > _REMARK_CHARS_MAX:
+        del remarks[len(remarks) // 2]
     return [zlib.crc32(line.encode(errors="replace")) for line in remarks]
 
 

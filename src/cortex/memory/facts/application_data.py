@@ -29,6 +29,6 @@ IS_APPLICATION_DATA = f"(r.type IN {TYPES} OR p.name GLOB '{USER_PROJECT_GLOB}')
 # An SQL condition on a project `p`. Only its oldest fact counts, so that a later store cannot hide a team's project.
 IS_ADAPTER_PROJECT = (
     f"(SELECT type IN {(ITEM_TYPE, UNINDEXED_TYPE, FILE_TYPE)}"
-    f" OR type = '{MESSAGE_TYPE}' AND thread = 'conversation' AND meta -> 'batch' IS NOT NULL"
+    f" OR type = '{MESSAGE_TYPE}' AND thread IS 'conversation' AND meta -> 'batch' IS NOT NULL"
     " FROM revision WHERE project_id = p.id ORDER BY id LIMIT 1)"
 )

@@ -211,8 +211,9 @@ def _build_tag_test(name: str, tag: str, bindings: dict[str, Any]) -> str:
     from cortex.memory.items.names import respell_path
 
     bindings[name] = build_glob(tag)
+    bindings[f"{name}_typed"] = tag
     bindings[f"{name}_path"] = respell_path(tag)
-    test = f"iif(r.type IN {(ITEM_TYPE, UNINDEXED_TYPE)}, value = :{name}_path, value GLOB :{name})"
+    test = f"iif(r.type IN {(ITEM_TYPE, UNINDEXED_TYPE)}, value IN (:{name}_typed, :{name}_path), value GLOB :{name})"
     return f"EXISTS (SELECT 1 FROM json_each(r.tags) WHERE {test})"
 
 

@@ -16,7 +16,8 @@ class ProjectAccess:
     """A set of project name patterns, in which `*` is the only wildcard. None allows all projects.
 
     A request may narrow the set to the names that begin with a literal `prefix`, and leave out `hidden` names. With
-    `hides_app_users`, it also leaves out the projects of an application's users.
+    `hides_app_users`, it also leaves out the projects of an application's users. A hidden name such as `acme/` stands
+    for all that begin with it.
     """
 
     def __init__(
@@ -56,9 +57,12 @@ class ProjectAccess:
             return self
         return ProjectAccess(self.patterns, self.prefix, names, hides_app_users=self.hides_app_users)
 
+    def is_hidden(self, project: str) -> bool:
+        return project in self.hidden or project[: project.find("/") + 1] in self.hidden
+
     def includes(self, project: str) -> bool:
         """Check whether a project name is accessible. The project need not exist."""
-        if not project.startswith(self.prefix) or project in self.hidden:
+        if not project.startswith(self.prefix) or self.is_hidden(project):
             return False
         if self.hides_app_users and is_user_project(project):
             return False
@@ -89,7 +93,9 @@ class ProjectAccess:
         condition = f"({' OR '.join(tests) or '0'})"
         if self.hidden:
             bindings["reach_hidden"] = msgspec.json.encode(self.hidden).decode()
-            condition = f"({condition} AND {column} NOT IN (SELECT value FROM json_each(:reach_hidden)))"
+            hidden = "(SELECT value FROM json_each(:reach_hidden))"
+            owner = f"substr({column}, 1, instr({column}, '/'))"
+            condition = f"({condition} AND {column} NOT IN {hidden} AND {owner} NOT IN {hidden})"
         return condition, bindings
 
 

@@ -141,7 +141,9 @@ async def delete_project(ctx: Context, request: DeleteProject) -> ForgottenFacts
     Shows a preview first. This cannot be undone. To keep the facts of a mistyped project, rename it with `join`
     instead.
     """
-    project = await ctx.database.read(partial(choose_adapter_project, name=check_name(request.name), reach=ctx.reach))
+    check_name(request.name)
+    # An adapter keeps the Unicode forms of a name apart, so the name is normalized only afterwards.
+    project = check_name(await ctx.database.read(partial(choose_adapter_project, name=request.name, reach=ctx.reach)))
     receipt = cast("ForgottenFacts", await erase(await open_stores(ctx), structs.replace(request, name=project)))
     followed = await ctx.database.read(partial(team.read_followed, project=project))
     if request.yes and followed:

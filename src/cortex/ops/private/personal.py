@@ -15,8 +15,10 @@ from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import PRIVATE_NOTE, StoredFact
 from cortex.memory.projects import private_record
+from cortex.memory.projects.first_share import describe_first_share
+from cortex.memory.projects.project_aliases import is_replicated
 from cortex.memory.state_records import LAST_SYNC
-from cortex.ops.calls import add_notes
+from cortex.memory.versions import moves
 from cortex.ops.context import Context
 from cortex.ops.facts import preferences
 from cortex.ops.facts.read import ShowFact
@@ -78,14 +80,19 @@ async def move(both: BothFiles, request: MoveFact) -> StoredFact:
     ):
         return await writing.move(both, request)
     old = await both.shared(ShowFact(id=request.id))
-    if not request.erase_source and (old.revision > 1 or old.versions):
+    settings = both.shared_ctx.settings
+    has_copies = await both.shared_ctx.database.read(
+        lambda tx: is_replicated(tx, settings) or moves.collect_ids(tx, [old.id], onward=False)
+    )
+    if not request.erase_source and (old.revision > 1 or old.versions or has_copies):
         raise Conflict(
-            f"cannot make fact {shorten_id(old.id)} private: its history would stay readable in {old.project!r}",
-            "pass --erase-source to erase that history permanently",
+            f"cannot make fact {shorten_id(old.id)} private: its history or other nodes' copies would stay readable",
+            "pass --erase-source to erase them permanently",
         )
     fact = await both.shared(structs.replace(request, erase_source=True))
     await move_user_facts(both.shared_ctx, {fact.id: False})
-    return add_notes(fact, [PRIVATE_NOTE])
+    notes = [note for note in fact.notes if note != describe_first_share(USER)]
+    return structs.replace(fact, notes=[*notes, PRIVATE_NOTE])
 
 
 async def _record_stored(both: BothFiles, facts: list[StoredFact], *, is_asked: bool) -> None:
