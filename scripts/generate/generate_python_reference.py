@@ -268,7 +268,7 @@ def format_type(hint: Any) -> str:
     name = getattr(hint, "__name__", "...")
     if name in collect_classes():
         return f"[{name}](#{name.lower()})"
-    if name in {"Instant", "LastInstant", "ViewInstant", "Deadline"}:
+    if name in {"Instant", "LastInstant", "ViewInstant", "Deadline", "Cutoff", "LastCutoff"}:
         return "Time"
     return "None" if name == "NoneType" else name
 

@@ -10,7 +10,7 @@ from tests.cli import argv
 from tests.mcp import client as mcp
 
 from cortex.base import times
-from cortex.base.request_base import Deadline, Instant, LastInstant, ViewInstant, decode_custom
+from cortex.base.request_base import Cutoff, Deadline, Instant, LastCutoff, LastInstant, ViewInstant, decode_custom
 from cortex.code.versions.moments import parse_moment
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Invalid
@@ -48,7 +48,7 @@ KINDS = {
     "known_at": ViewInstant,
     "valid_from": Instant,
     "since": Instant,
-    "before": Instant,
+    "before": Cutoff,
 }
 DAYS = [f"2026-02-{day:02}" for day in range(1, 10)]
 
@@ -88,7 +88,7 @@ def test_each_time_format_resolves_correctly():
 def test_every_time_field_takes_every_form():
     found = {pair for operation in OPERATIONS for pair in find_times(inspect.type_info(operation.request))}
 
-    assert set(KINDS.items()) == found
+    assert found == {*KINDS.items(), ("until", LastCutoff)}
     for text in FORMS:
         assert all(times.is_stored(msgspec.convert(text, kind, dec_hook=decode_custom)) for kind in KINDS.values())
         assert times.is_stored(parse_moment(text))
