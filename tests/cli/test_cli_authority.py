@@ -88,7 +88,7 @@ def test_erasing_move_fails_if_the_hub_keeps_the_source(company: Company) -> Non
     tablet = set_up_device(company, "tablet", company.keys["ben"])
     tablet.run("hub", "sync")
 
-    output = tablet.run("revise", rule, "--project", "user", code=1)
+    output = tablet.run("revise", rule, "--project", "user", "--erase-source", code=1)
 
     assert "its source is not fully erased" in output
     assert "someone else wrote" in output
