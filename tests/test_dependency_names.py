@@ -50,6 +50,7 @@ PRIVATE_ATTRIBUTE_OWNERS = {
     **dict.fromkeys(["_asdict", "_at_fork_reinit", "_fields", "_make", "_replace"]),
     **dict.fromkeys(["_init_shared_socket", "_shd", "_ssp"], "granian"),
     "_bm25_encoder": "mem0",
+    "_get_source": "openpyxl",
 }
 # The lock file leaves out the benchmark's peers. This is the version in docs/reference/benchmark-results.md.
 UNLOCKED_VERSIONS = {"mem0ai": "2.2.1"}

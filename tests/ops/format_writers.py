@@ -188,7 +188,9 @@ def render_export(notes: list[Note]) -> str:
     empty = dict.fromkeys(FACT_FIELDS) | {"confidence": "stated"}
     facts = [SimpleNamespace(**empty | fact) for fact in list_exported([n for n in distinct if not n.id % 2])]
     added = "".join(f"\n## {note.kind}\n\n- {note.text} too\n" for note in distinct if note.id % 2)
-    return exported.format_file(exported.ExportHeader("old", "1"), "old", facts) + added
+    return (
+        exported.format_file(exported.ExportHeader("old", "01a2f6b6-6af2-7b0a-bbdc-49e3097bc2e3"), "old", facts) + added
+    )
 
 
 def render_decision_record(notes: list[Note]) -> str:
