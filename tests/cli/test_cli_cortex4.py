@@ -35,7 +35,8 @@ INSERT INTO sqlite_schema VALUES
 """
 DIES_WHILE_REPLACING = """
 import os
-from cortex import backup, settings
+from cortex import settings
+from cortex.backup import migrate_file
 from cortex.db import backup
 
 def overwrite(target, source):
@@ -45,7 +46,7 @@ def overwrite(target, source):
     os._exit(9)
 
 backup.overwrite = overwrite
-backup.migrate_file(settings.load())
+migrate_file(settings.load())
 """
 
 

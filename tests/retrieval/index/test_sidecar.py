@@ -43,11 +43,11 @@ class SearchingByGraph(SearchMachine):
     """Facts come, change and go beside a graph that names few candidates; what a search finds is right all the same."""
 
     bounds = {
-        "limits.LIST_DEPTH": 2,
-        "index.vector_index.CANDIDATES_MIN": 3,
-        "index.vector_index.EXACT_MAX": 2,
-        "index.vector_store.SEGMENT_VECTORS": 4,
-        "index.vector_index.SIDECAR_CANDIDATES_MIN": 3,
+        "base.limits.LIST_DEPTH": 2,
+        "retrieval.index.vector_index.CANDIDATES_MIN": 3,
+        "retrieval.index.vector_index.EXACT_MAX": 2,
+        "retrieval.index.vector_store.SEGMENT_VECTORS": 4,
+        "retrieval.index.vector_index.SIDECAR_CANDIDATES_MIN": 3,
     }
 
     def __init__(self) -> None:

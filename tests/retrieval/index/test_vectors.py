@@ -175,10 +175,10 @@ class SearchingByBits(SearchMachine):
     """The same with so few candidates that hardly any search is exact, and with segments of a few vectors."""
 
     bounds = {
-        "limits.LIST_DEPTH": 2,
-        "index.vector_index.CANDIDATES_MIN": 3,
-        "index.vector_index.EXACT_MAX": 2,
-        "index.vector_store.SEGMENT_VECTORS": 4,
+        "base.limits.LIST_DEPTH": 2,
+        "retrieval.index.vector_index.CANDIDATES_MIN": 3,
+        "retrieval.index.vector_index.EXACT_MAX": 2,
+        "retrieval.index.vector_store.SEGMENT_VECTORS": 4,
     }
 
 
