@@ -125,8 +125,8 @@ def resident_machine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Machi
 
 
 def hide_timings(outcome: Outcome) -> Outcome:
-    """Durations, and the sizes of files that the worker has open, differ between any two runs."""
-    varying = rb'("\w*(?:_ms|ms|seconds|_bytes|_mb)": ?)[\d.]+|[\d.]+ (?:m?s|MB)\b|\b\d+s ago'
+    """Durations, ages and the sizes of files that the worker has open, differ between any two runs."""
+    varying = rb'("\w*(?:_ms|ms|seconds|_bytes|_mb)": ?)[\d.]+|[\d.]+ (?:m?s|MB)\b|\b\d+[sm]\b'
     return replace(outcome, out=re.sub(varying, rb"\1", outcome.out))
 
 
