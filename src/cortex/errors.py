@@ -13,6 +13,7 @@ Reason = Literal[
     "other_mount",
     "outage",
     "overloaded",
+    "protocol_mismatch",
     "proxy_limit",
     "unknown_fact",
     "unsupported_operation",
