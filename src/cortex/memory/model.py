@@ -68,6 +68,9 @@ get_fact_fields = attrgetter(*FACT_FIELDS)
 NAMED_FIELDS = tuple(name for name in list_fields_of_type("line", "number") if name != "type")
 
 
+States = Annotated[list[str], Meta(description="A code for each of the `caveats`, such as `superseded`.")]
+
+
 class Objection(Result, frozen=True, kw_only=True):
     """The highest-weighted vote against a fact that has a reason. A long reason is truncated.
 
@@ -97,6 +100,7 @@ class Fact(FactFields[list[str], dict[str, Any]], frozen=True, kw_only=True):
     objection: Objection | None = None
     anchors: list[Anchor] = []
     pinned: Annotated[bool, Meta(description="Whether it comes first in briefings.")] = False
+    states: States = []
     caveats: list[str] = []
     repeated_at: Annotated[str | None, Meta(description="When it was last stated again.")] = None
 

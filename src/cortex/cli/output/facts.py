@@ -29,7 +29,6 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.facts import team
-from cortex.memory.gate import scopes
 from cortex.memory.gate.labels import list_doubts, omit_state
 from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
@@ -178,10 +177,9 @@ def _format_tail(fact: Fact, screen: Screen, source: str = "") -> str:
         labels += ", candidate"
     if fact.pinned:
         labels += ", pinned"
-    caveats = scopes.list_caveats(fact)
     if read_link(fact) is not None or is_candidate(fact):  # these labels already say why it has ended
-        caveats = omit_state(caveats, "ended")
-    labels += "".join(f", {one_line(caveat)}" for caveat in caveats)
+        fact = omit_state(fact, "ended")
+    labels += "".join(f", {one_line(caveat)}" for caveat in fact.caveats)
     if fact.verdict != "none":
         labels += f", {fact.verdict}{' (resolved)' if fact.resolved else ''}"
     if fact.anchors:

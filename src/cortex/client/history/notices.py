@@ -78,7 +78,9 @@ def mark_facts[T](value: T) -> T:
     if not isinstance(value, Struct):
         return value
     fields = {name: mark_facts(item) for name, item in structs.asdict(value).items()}
-    label = labels.describe("server not verified")
-    if label not in fields.get("caveats", (label,)):
-        fields["caveats"] = [label, *fields["caveats"]]
+    state, text = labels.make_label("server not verified")
+    # A linked fact has only caveats.
+    for name, label in (("states", state), ("caveats", text)):
+        if name in fields and label not in fields[name]:
+            fields[name] = [label, *fields[name]]
     return structs.replace(value, **fields)

@@ -84,7 +84,7 @@ class OutdatedFiles(Struct):
         from cortex.memory.recall import briefings  # other reads do not need them
 
         facts = [self.mark_fact(briefings.restore_fact(fact)) for fact in briefing.facts]
-        if not self.notes and all(labels.read_states(fact) <= labels.SCOPES for fact in facts):
+        if not self.notes and all(labels.SCOPES.issuperset(fact.states) for fact in facts):
             return briefing
         return briefings.rebuild_briefing(briefing, facts, self.notes, has_query=has_query)
 

@@ -69,7 +69,7 @@ class Conversation:
         is_as_stated = captured.RULE_TAG in fact.tags and (fact.revision == 1 or self._has_text(fact.content))
         if ranks.is_unconfirmed(fact) or is_as_stated:
             return self._quotes(passage)
-        doubts = labels.read_states(fact) - labels.SCOPES - {"included"}
+        doubts = set(fact.states) - labels.SCOPES - {"included"}
         if doubts or any(anchor.is_outdated for anchor in fact.anchors):
             return False
         # Gemini CLI's transcript does not show which tool results are still in its model's context.

@@ -16,7 +16,7 @@ from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Invalid, NotFound, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers, server_history
 from cortex.memory.activity.events import name_hook_session
-from cortex.memory.gate import labels, scopes
+from cortex.memory.gate import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses
@@ -75,7 +75,7 @@ def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None
     facts = [
         fact
         for fact in selected.facts
-        if labels.find_scope(fact) or scopes.measure_distance(fact, viewpoint) <= viewpoint.distance_max
+        if scopes.describe_scope(fact) or scopes.measure_distance(fact, viewpoint) <= viewpoint.distance_max
     ]
     return structs.replace(selected, facts=facts)
 

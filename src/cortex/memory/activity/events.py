@@ -5,7 +5,6 @@ from typing import Literal, Protocol
 from msgspec import Struct
 
 from cortex.base import ids
-from cortex.memory.gate.labels import has_state
 
 EventKind = Literal["briefing", "prompt", "edit", "map", "tool", "capture"]
 
@@ -41,7 +40,7 @@ class Revised(Protocol):
     @property
     def content(self) -> str: ...
     @property
-    def caveats(self) -> list[str]: ...
+    def states(self) -> list[str]: ...
 
 
 def make_fact_ref(fact: Revised, reply: str = "", asked: str = "") -> FactRef:
@@ -49,7 +48,7 @@ def make_fact_ref(fact: Revised, reply: str = "", asked: str = "") -> FactRef:
 
     An included fact is watched through the project that was `asked`, because its own need not be connected.
     """
-    is_included = asked and fact.caveats and has_state(fact, "included")
+    is_included = asked and "included" in fact.states
     spans = list_sent_spans(reply, fact.id, fact.content)
     return FactRef(fact.id, fact.revision, fact.recorded_at, spans, asked if is_included else fact.project)
 

@@ -5,8 +5,6 @@ from contextvars import ContextVar
 from types import MappingProxyType
 from typing import Any
 
-from msgspec import structs
-
 from cortex.base.quoting import format_label
 from cortex.memory.gate import labels
 from cortex.memory.model import Fact
@@ -24,15 +22,18 @@ _SHOWN_CHARS_MAX = 120
 
 
 def describe_names(names: Sequence[str], limit: int = GONE_NAMES_MAX) -> str:
+    return labels.describe("gone", _join_names(names, limit))
+
+
+def _join_names(names: Sequence[str], limit: int) -> str:
     shown = ", ".join(format_label(name, _SHOWN_CHARS_MAX) for name in names[:limit])
-    return labels.describe("gone", shown + (f" +{len(names) - limit}" if len(names) > limit else ""))
+    return shown + (f" +{len(names) - limit}" if len(names) > limit else "")
 
 
 def mark_fact(fact: Fact, names: Sequence[str] | None) -> Fact:
     if not names:
         return fact
-    others = labels.omit_state(fact.caveats, "gone")
-    return structs.replace(fact, caveats=[*others, describe_names(names, SHOWN_NAMES_MAX)])
+    return labels.add_state(labels.omit_state(fact, "gone"), "gone", _join_names(names, SHOWN_NAMES_MAX))
 
 
 def drop_kept(fact: Fact, names: Sequence[str]) -> list[str]:

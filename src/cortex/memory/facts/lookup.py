@@ -123,30 +123,33 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
     """Decode COLUMNS. With `credits_git`, `actor` is the author in git if there is one, which is only for display."""
     fields = dict(zip(_ROW, row))  # noqa: B905  # the last two columns are handled below
     fields["tags"], fields["pinned"] = _decode_tags(fields["tags"]), bool(fields["pinned"])
+    marks: list[labels.Label] = []
     if fields["meta"] is not None:
         fields["meta"] = _decode_meta(fields["meta"])
         fields["actor"], _, reporter = fields["actor"].partition("\n")
         if SHARED_AS_KEY in fields["meta"] and _HEX.fullmatch(ending := str(fields["meta"][SHARED_AS_KEY])[-8:]):
-            fields["caveats"] = [labels.describe("unshared edit", ending)]
+            marks = [labels.make_label("unshared edit", ending)]
         author = None
         if TEAM_META_KEY in fields["meta"]:
             from cortex.memory.facts import team  # most memories have no team facts
 
-            fields["caveats"] = team.list_caveats(fields["content"], fields["meta"])
+            marks = team.list_labels(fields["content"], fields["meta"])
             author = team.find_author(fields["content"], fields["meta"])
         elif name := get_git_state(fields["meta"]).get("author"):
             author = f"git:{name}"
         if PROPOSAL_KEY in fields["meta"]:
-            fields["caveats"] = [labels.describe("proposed")]
+            marks = [labels.make_label("proposed")]
         if PUBLISHER_KEY in fields["meta"] and (stated := read_publisher_labels(fields["project"], fields["meta"])):
-            _add_publisher_labels(fields, stated, read_outdated_time(row[-2]))
+            marks += _apply_publisher_labels(fields, stated, read_outdated_time(row[-2]))
             author = f"{author or stated.get('author')} via subscription"
         if credits_git and author:
             fields["actor"] = author + VIA_KEY + reporter if reporter else author
     if fields["source"] and (
         label := rule_scopes.describe_fields(fields["project"], fields["key"], fields["source"], fields["meta"])
     ):
-        fields["caveats"] = [label, *fields.get("caveats", ())]
+        marks.insert(0, labels.Label("widened" if label == rule_scopes.WIDENED else "scoped", label))
+    if marks:
+        fields |= labels.to_fields(marks)
     if row[-1] is not None:
         sums, _, objection = row[-1].partition("|")
         fields["verdict"], fields["resolved"], fields["consensus_score"] = tally.parse_tally(sums)
@@ -168,14 +171,18 @@ def read_outdated_time(mark: object) -> str | None:
     return times.from_micros(micros) if micros else None
 
 
-def _add_publisher_labels(fields: dict[str, Any], stated: Mapping[str, Any], outdated_since: str | None) -> None:
-    fields.setdefault("caveats", [])
+def _apply_publisher_labels(
+    fields: dict[str, Any], stated: Mapping[str, Any], outdated_since: str | None
+) -> list[labels.Label]:
+    """Set the publisher's verdict, and return the copy's labels."""
     if stated.get("verdict") in get_args(tally.Verdict):
         fields["verdict"] = stated["verdict"]
+    marks = []
     if stated.get("briefed") is False:
-        fields["caveats"].append(labels.describe("unbriefed copy"))
+        marks.append(labels.make_label("unbriefed copy"))
     if outdated_since is not None:
-        fields["caveats"].append(labels.describe("outdated copy", outdated_since[:10]))
+        marks.append(labels.make_label("outdated copy", outdated_since[:10]))
+    return marks
 
 
 def _redact_secrets(reason: str) -> str:

@@ -52,10 +52,10 @@ def matches_file(fact: Fact) -> bool:
     return bool(state) and _has_text(state, fact.content)
 
 
-def list_caveats(content: str, meta: dict[str, Any] | None) -> list[str]:
+def list_labels(content: str, meta: dict[str, Any] | None) -> list[labels.Label]:
     state = _get_state(meta)
     differs = state and not state.get("deleted") and not _has_text(state, content)
-    return [labels.describe("differs from file")] if differs else []
+    return [labels.make_label("differs from file")] if differs else []
 
 
 def find_author(content: str, meta: dict[str, Any] | None) -> str | None:

@@ -1,16 +1,13 @@
 """The label of each state of a fact.
 
-In JSON, a fact's states are the texts in its `caveats`. Only this module writes them and reads them back, so other code
-asks for a state and never compares a text. Clients and servers of different releases exchange these texts.
+A fact's `states` are for programs. Its `caveats` say the same in words, in the same order, and no code reads them back.
 """
 
-from collections.abc import Iterable
-from functools import lru_cache
-from typing import Literal, Protocol
+from collections.abc import Sequence
+from typing import Any, Literal, NamedTuple, Protocol
 
 from msgspec import structs
 
-from cortex.base import rule_scopes
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.memory.gate.states import WITHHELD, Withheld
@@ -22,7 +19,8 @@ type Placed = Literal["moved", "included", "overridden", "scoped", "widened", "u
 type OutOfStep = Literal["gone", "outdated file", "outdated copy", "differs from file", "not in clone"]
 type State = Literal[Withheld, NotCurrent, Assessed, Placed, OutOfStep, "repeated", "forgotten", "server not verified"]
 
-# A label that ends with a space is followed by a detail. Disputes are in a fact's `verdict` instead.
+# A label that ends with a space is followed by a detail. Disputes are in a fact's `verdict` instead, and
+# `rule_scopes` words the scopes.
 _LABELS: dict[State, str] = {
     "proposed": "proposed, not admitted",
     "unbriefed copy": "its publisher's agents are not briefed with it",
@@ -39,8 +37,6 @@ _LABELS: dict[State, str] = {
     "forgotten": "forgotten",
     "included": "included from ",
     "overridden": "overridden by ",
-    "scoped": rule_scopes.ONLY,
-    "widened": rule_scopes.WIDENED,
     "repeated": "user repeated",
     "gone": "gone from the repository: ",
     "outdated file": "possibly outdated",
@@ -52,10 +48,18 @@ _LABELS: dict[State, str] = {
 }
 UNVERIFIED_ADVICE = "Do not rely on any fact from the team's server. They are now marked `server not verified`."
 # The states that say where a rule applies, and cast no doubt on it.
-SCOPES: frozenset[State | None] = frozenset({"scoped", "widened"})
+SCOPES: frozenset[State] = frozenset({"scoped", "widened"})
+_DOUBTS = WITHHELD["derived"] | {"server not verified"}
+
+
+class Label(NamedTuple):
+    state: str
+    text: str
 
 
 class Labelled(Protocol):
+    @property
+    def states(self) -> list[str]: ...
     @property
     def caveats(self) -> list[str]: ...
 
@@ -64,44 +68,45 @@ def describe(state: State, detail: str = "") -> str:
     return _LABELS[state] + detail
 
 
-@lru_cache(maxsize=1024)
-def _find_state(caveat: str) -> State | None:
-    """Return the state that a label stands for, or None for a label of a later release."""
-    for state, label in _LABELS.items():
-        if caveat == label or (label.endswith(" ") and caveat.startswith(label)):
-            return state
-    return None
+def make_label(state: State, detail: str = "") -> Label:
+    return Label(state, describe(state, detail))
 
 
-def read_states(fact: Labelled) -> set[State | None]:
-    return set(map(_find_state, fact.caveats))
+def list_labels(fact: Labelled) -> list[Label]:
+    # A response that an earlier release saved has no states.
+    return list(map(Label, fact.states, fact.caveats, strict=False))
+
+
+def to_fields(labels: Sequence[Label]) -> dict[str, Any]:
+    return {"states": [label.state for label in labels], "caveats": [label.text for label in labels]}
+
+
+def set_labels[F: Fact](fact: F, labels: Sequence[Label]) -> F:
+    return structs.replace(fact, **to_fields(labels))
 
 
 def has_state(fact: Labelled, state: State) -> bool:
-    return state in map(_find_state, fact.caveats)
-
-
-def find_scope(fact: Labelled) -> str:
-    return next((caveat for caveat in fact.caveats if _find_state(caveat) in SCOPES), "")
+    return state in fact.states
 
 
 def add_state[F: Fact](fact: F, state: State, detail: str = "") -> F:
-    """Label a fact after its other labels, unless it has that label."""
-    label = describe(state, detail)
-    return fact if label in fact.caveats else structs.replace(fact, caveats=[*fact.caveats, label])
+    """Label a fact after its other labels, unless it has that state."""
+    return fact if state in fact.states else set_labels(fact, [*list_labels(fact), make_label(state, detail)])
 
 
-def omit_state(caveats: Iterable[str], state: State) -> list[str]:
-    return [caveat for caveat in caveats if _find_state(caveat) != state]
+def omit_state[F: Fact](fact: F, state: State) -> F:
+    return set_labels(fact, [label for label in list_labels(fact) if label.state != state])
 
 
 def label_included[F: Fact](fact: F, overriding_id: str | None = None) -> F:
     """Label a fact that is read through a project that includes it, and name that project's fact with the same key."""
-    overridden = [describe("overridden", shorten_id(overriding_id))] if overriding_id else []
-    return structs.replace(fact, caveats=[describe("included", format_label(fact.project)), *overridden, *fact.caveats])
+    added = [make_label("included", format_label(fact.project))]
+    if overriding_id:
+        added.append(make_label("overridden", shorten_id(overriding_id)))
+    return set_labels(fact, [*added, *list_labels(fact)])
 
 
 def list_doubts(fact: Fact) -> list[str]:
     """Return the labels that must go with a fact's text wherever it is quoted. Most keep it out of briefings."""
-    doubts = [caveat for caveat in fact.caveats if _find_state(caveat) in (*WITHHELD["derived"], "server not verified")]
+    doubts = [label.text for label in list_labels(fact) if label.state in _DOUBTS]
     return ["disputed", *doubts] if fact.verdict == "disputed" else doubts

@@ -11,15 +11,8 @@ def read_scopes(fact: Fact) -> Scopes:
 
 
 def describe_scope(fact: Fact) -> str:
-    """Return a fact's label, or "". It is one of the caveats, unless the fact comes from an older server."""
-    label = labels.find_scope(fact)
-    return label or rule_scopes.describe_fields(fact.project, fact.key, fact.source, fact.meta)
-
-
-def list_caveats(fact: Fact) -> list[str]:
-    """Return the caveats to display, including the scope."""
-    label = describe_scope(fact)
-    return [label, *fact.caveats] if label and label not in fact.caveats else fact.caveats
+    """Return a fact's label, or ""."""
+    return next((label.text for label in labels.list_labels(fact) if label.state in labels.SCOPES), "")
 
 
 def measure_distance(fact: Fact, viewpoint: Viewpoint) -> int:

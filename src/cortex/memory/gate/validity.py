@@ -1,7 +1,5 @@
 """The labels that tell lists and exports why a fact is not current. `TimeView` alone decides whether it is."""
 
-from msgspec import structs
-
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.db.connect import Tx, query_value
@@ -34,16 +32,16 @@ def add_caveat(tx: Tx, fact: Fact, view: TimeView, reach: ProjectAccess) -> Fact
         label = _describe_move(tx, fact, reach)
     else:
         state = explain_not_current(tx, fact, view)
-        label = state and labels.describe(state)
-    return structs.replace(fact, caveats=[label, *fact.caveats]) if label else fact
+        label = state and labels.make_label(state)
+    return labels.set_labels(fact, [label, *labels.list_labels(fact)]) if label else fact
 
 
-def _describe_move(tx: Tx, fact: Fact, reach: ProjectAccess) -> str | None:
+def _describe_move(tx: Tx, fact: Fact, reach: ProjectAccess) -> labels.Label | None:
     from cortex.memory.versions import moves  # imported late: few facts are retracted
 
     if not moves.was_moved(tx, fact.id):
         return None
     if (copy := moves.find_copy(tx, fact.id, reach)) is None:
-        return labels.describe("moved", "another project")
+        return labels.make_label("moved", "another project")
     copy_id, project = copy
-    return labels.describe("moved", f"{format_label(project)} as {shorten_id(copy_id)}")
+    return labels.make_label("moved", f"{format_label(project)} as {shorten_id(copy_id)}")

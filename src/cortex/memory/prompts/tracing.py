@@ -12,7 +12,6 @@ from cortex.memory.facts import lookup
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.gated import label_pattern, read_visible
-from cortex.memory.gate.labels import read_states
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.states import WITHHELD
 from cortex.memory.gate.time_view import TimeView
@@ -104,7 +103,7 @@ class FactTracer:
         if is_resolved_false(fact):
             return "false"
         # Older clients know no other reason. A copy's label came with it, so that is no news.
-        states = read_states(label_pattern(tx, fact)) - {"unbriefed copy"}
+        states = set(label_pattern(tx, fact).states) - {"unbriefed copy"}
         is_doubted = fact.verdict == "disputed" or not states.isdisjoint(WITHHELD["told"])
         if is_doubted and not read_visible(self._sources, self._view, [fact.id]):
             return "disputed"

@@ -16,7 +16,7 @@ from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory.gate import unvouched
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period
-from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, read_record_part
+from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, States, read_record_part
 from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
@@ -69,6 +69,7 @@ class Recalled(Result, frozen=True, kw_only=True):
     tags: list[str] = []
     source: str | None = None
     thread: str | None = None
+    states: States = []
     caveats: list[str] = []
     confidence: Confidence = "stated"
     record: RecordPart | None = None
@@ -334,6 +335,7 @@ def describe_line(
         later=[each.id for each in later.get(fact.id, ())],
         repeats=repeats.get(fact.id, 0),
         pinned=fact.pinned,
+        states=fact.states,
         caveats=fact.caveats,
         confidence=fact.confidence,
         tags=fact.tags,

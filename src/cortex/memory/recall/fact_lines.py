@@ -10,7 +10,6 @@ from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote, quote_lines
 from cortex.memory.anchors.lines import summarize_anchors
-from cortex.memory.gate import scopes
 from cortex.memory.model import KNOWN_TYPES, Fact, Objection, read_record_part
 from cortex.memory.recall import ranks
 
@@ -106,7 +105,7 @@ def format_bracket(fact: Fact, now: datetime, defaults: LineDefaults, remark: st
         parts.append(old)
     parts += ["pinned" * fact.pinned, "unconfirmed" * ranks.is_unconfirmed(fact)]
     parts.append("learned" * ranks.is_unaccepted(fact))
-    parts += [f"({caveat})" for caveat in scopes.list_caveats(fact)]
+    parts += [f"({caveat})" for caveat in fact.caveats]
     if fact.verdict != "none":
         parts.append(f"{fact.verdict} (resolved)" if fact.resolved else fact.verdict)
     parts.append(summarize_anchors(fact.anchors, terse=terse))

@@ -88,16 +88,16 @@ def is_unaccepted(fact: Fact) -> bool:
 
 def is_repeated(fact: Fact) -> bool:
     """Check whether the user had to say a fact of a briefing more than once."""
-    return bool(fact.caveats) and has_state(fact, "repeated")
+    return has_state(fact, "repeated")
 
 
 def is_proposed(fact: Fact) -> bool:
-    return bool(fact.caveats) and has_state(fact, "proposed")
+    return has_state(fact, "proposed")
 
 
 def is_included(fact: Fact) -> bool:
     """Check whether a fact belongs to a project that the reader's project includes."""
-    return bool(fact.caveats) and has_state(fact, "included")
+    return has_state(fact, "included")
 
 
 def is_standing(fact: Fact) -> bool:

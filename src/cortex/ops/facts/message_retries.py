@@ -76,4 +76,4 @@ def _describe_forgotten(new: RevisionContent, fact_id: str, log: LogAppender) ->
     shown = lookup.decode_row(
         (fact_id, new.project, *get_fact_fields(blank), log.ts, log.ts, 1, log.actor, False, None, None, None)
     )
-    return StoredFact(**shown, duplicate=True, caveats=[labels.describe("forgotten")])
+    return labels.add_state(StoredFact(**shown, duplicate=True), "forgotten")

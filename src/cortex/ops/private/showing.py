@@ -9,6 +9,7 @@ from msgspec import structs
 from cortex.errors import CortexError, NotFound, Unauthenticated, Unavailable
 from cortex.memory.facts.lookup import require_one_match
 from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.labels import list_labels, set_labels
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.learned.evidence import find_quote
@@ -38,8 +39,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
         if records is None:
             return fact
         return structs.replace(
-            fact,
-            caveats=records.add_caveat(fact).caveats,
+            set_labels(fact, list_labels(records.add_caveat(fact))),
             quote=find_quote(files[-1].tx, fact),
             user_repeats=len(records.repeats.get(fact.id, ())),
         )

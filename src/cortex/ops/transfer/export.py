@@ -220,7 +220,7 @@ def join_cells(cells: Iterable[str]) -> bytes:
 def encode_line(fact: Fact, not_current: str | None, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
     del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
-    del exported["caveats"]  # determined when the fact is read
+    del exported["states"], exported["caveats"]  # determined when the fact is read
     del exported["repeated_at"]  # a mark in this database's ledger
     del exported["pinned"]  # stored in `meta`
     del exported["anchors"]  # computed from the records in `meta`
