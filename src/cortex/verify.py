@@ -55,7 +55,9 @@ NOTE_LINE_BYTES_MAX = 4 * NOTE_BYTES_MAX
 ML_DSA_KEY_BYTES = 1312
 DISCLOSED = ["content", "type", "tags", "key", "source", "meta"]
 DISCLOSED += ["confidence", "valid_from", "valid_until", "thread", "seq"]
-MEMBERS = {"cortex-ledger/v1": ["log", "leaves", "checkpoints"], "cortex-proof/v1": ["leaf", "proof", "disclosure"]}
+# The newest format of bundles and proofs. This file reads all earlier ones too.
+FORMAT_MAX = 2
+MEMBERS = {"ledger": ["log", "leaves", "checkpoints"], "proof": ["leaf", "proof", "disclosure"]}
 _json = partial(json.loads, object_pairs_hook=tuple)  # a dict would silently drop a duplicate key
 _READABLE = (ValueError, json.JSONDecodeError, zipfile.BadZipFile, zlib.error)  # their messages are shown to the user
 _ERRORS = (*_READABLE, OSError, EOFError, RuntimeError, ArithmeticError, TypeError, LookupError, AttributeError)
@@ -1486,6 +1488,15 @@ def _read(path: Path) -> str:
     return raw.decode()
 
 
+def _parse_format(text: str) -> str:
+    """Return the kind of document that a format names. A newer format is refused, or it would look like tampering."""
+    match = re.fullmatch(r"cortex-(ledger|proof)/v([1-9][0-9]{0,8})", text)
+    if match is None:
+        raise ValueError(f"unknown format: {ascii(text)[:80]}")
+    _require(int(match[2]) <= FORMAT_MAX, f"the format {text} is newer than this verifier: upgrade Cortex or verify.py")
+    return match[1]
+
+
 def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]:
     """Open a proof or a bundle. A directory or an archive is returned in the form of a JSON bundle."""
     if path.is_dir():
@@ -1495,7 +1506,7 @@ def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]
         if start[:1] == b"{":
             earlier = {"export", "votes"} == set(dict(pairs := _json(_read(path))))
             _require(not earlier, "an unsigned vote ledger of CORTEX 4: use `cortex vote-ledger verify-external`")
-            return _read_object(pairs, ["format", *MEMBERS[dict(pairs)["format"]]], report)
+            return _read_object(pairs, ["format", *MEMBERS[_parse_format(dict(pairs)["format"])]], report)
         _require(start == b"PK\3\4", f"{path} is neither a .zip nor a JSON object (a .csv cannot be verified)")
         files, names = (archive := zipfile.ZipFile(stream)).infolist(), archive.namelist()
         stream.seek(-22, os.SEEK_END)  # the zip end record starts here, unless a comment or other data follows it
@@ -1505,6 +1516,9 @@ def _open_bundle(path: Path, stack: ExitStack, report: Report) -> dict[str, Any]
         _require(plain, "the archive expands too much, or uses a compression other than deflate")
     own = re.search("(?im)^(.*/)?(trust|policy|keys)[^/]*/?$", "\n".join(names))
     report.fail("REFUSED", "-", "the bundle includes its own trust file", unless=not own)
+    if "format" in names:  # a bundle of the first format has no such file
+        with _open_file(path / "format") if path.is_dir() else archive.open("format") as file:
+            _parse_format(file.readline(TEXT_CHARS_MAX).decode().strip())
     stems = sorted(re.findall(r"(?m)^(?:.*/)?(checkpoints|leaves)\.jsonl$", "\n".join(names)))
     complete = stems == ["checkpoints", "leaves"] and len(names) <= FILES_MAX
     _require(complete, f"expected one leaves.jsonl, one checkpoints.jsonl, and at most {FILES_MAX} files")

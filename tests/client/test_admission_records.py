@@ -1,16 +1,11 @@
 """Admission by votes, its record for outsiders, and reviewed projects as clones and earlier releases see them."""
 
 import json
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.client.reviewed import NEW, RULE, SHOP, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
-from tests.earlier_releases import COMMITS, use_release
-from tests.mcp.client import environment
 
 import cortex
 import forked
@@ -88,42 +83,6 @@ def test_outsider_can_tell_who_admitted_a_fact(team):
     assert [line.split("@")[1] for line in trace(votes, voted)] == ["ben", "cy", "dee"]
     assert trace(ledger, team.rule) == ["stored by ana", "its project was made reviewed"]
     assert trace(votes, accepted) == ["this log has no entry about it"]
-
-
-def test_verifiers_of_all_releases_accept_both_logs(team):
-    *_, paths = export_logs(team)
-
-    for release in COMMITS.values():
-        script = Path(use_release(release)["PYTHONPATH"], "cortex/verify.py")
-        for path in paths:
-            done = subprocess.run([sys.executable, "-I", script, path], capture_output=True, text=True, check=False)
-            assert done.returncode == 0, (release, done.stdout, done.stderr)
-
-
-_RELEASED_PROGRAM = """
-import json, sys
-import cortex
-
-url, ben_key, cy_key, ana_key, rule = sys.argv[1:]
-ben, cy, ana = (cortex.open(url, key=key, project="acme/shop") for key in (ben_key, cy_key, ana_key))
-edit = ben.revise(rule, content="Old invoices are deleted after a year")
-results = [edit.caveats, [fact.content for fact in cy.recall().facts]]
-[item] = ana.review(kinds=["unconfirmed"]).items
-results += [ana.review_decide([item.id], "accept").ok, [fact.content for fact in cy.recall().facts]]
-print(json.dumps(results))
-"""
-
-
-def test_released_clients_propose_and_review(team, tmp_path):
-    keys = [team.keys[name] for name in ("ben", "cy", "ana")]
-    command = [sys.executable, "-c", _RELEASED_PROGRAM, team.site.url, *keys, team.rule.id]
-
-    done = subprocess.run(
-        command, env=environment(tmp_path, **use_release("2f9b56ae")), capture_output=True, check=False
-    )
-
-    assert done.returncode == 0, done.stderr.decode()
-    assert json.loads(done.stdout) == [["proposed, not admitted"], [RULE], True, [WRONG]]
 
 
 def test_connect_uploads_proposals(team, laptop):

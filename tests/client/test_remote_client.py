@@ -338,6 +338,7 @@ def test_files_are_read_and_written_on_the_client(node: Node, home: Path) -> Non
     assert sorted(found.name for found in Path(folder.path).iterdir()) == [
         "README.md",
         "checkpoints.jsonl",
+        "format",
         "leaves.jsonl",
     ]
     assert checked.status == "valid"

@@ -565,6 +565,21 @@ def test_non_bundle_input_is_not_checked(tmp_path: Path, trust: Path) -> None:
     assert "a .csv cannot be verified" in verify.verify_path(tmp_path / "export.csv").error
 
 
+def test_newer_format_is_not_checked(tmp_path: Path) -> None:
+    (tmp_path / "ledger.json").write_text('{"format":"cortex-ledger/v3","entries":[]}')
+    (tmp_path / "proof.json").write_text('{"format":"cortex-proof/v3"}')
+    (tmp_path / "folder").mkdir()
+    (tmp_path / "folder/format").write_text("cortex-ledger/v3\n")
+    with zipfile.ZipFile(tmp_path / "ledger.zip", "w") as archive:
+        archive.writestr("format", "cortex-ledger/v3\n")
+
+    for name in ("ledger.json", "proof.json", "folder", "ledger.zip"):
+        report = verify.verify_path(tmp_path / name)
+
+        assert report.exit_code == 3
+        assert "v3 is newer than this verifier: upgrade" in report.error
+
+
 def test_archive_bombs_and_duplicate_members_are_not_checked(tmp_path: Path) -> None:
     bomb = tmp_path / "bomb.zip"
     twice = tmp_path / "twice.zip"

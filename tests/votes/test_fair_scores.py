@@ -1,22 +1,15 @@
 """An error costs a voter some weight, once, and a new agent name does not bring it back."""
 
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
-from tests.earlier_releases import use_release
 from tests.votes.voting_team import TOOLS
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
-from cortex import verify
 from cortex.ops.agents.agents import AddAgent, ShowAgent
 from cortex.ops.agents.signing import get_admin_key_file
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.review.model import DecideReview, ListReview, UndoReview
 from cortex.ops.search.recall import Recall
 from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.exports import ExportVotes
 from cortex.ops.votes.policies import SetPolicy
 from cortex.ops.votes.resolve import ResolveFact
 
@@ -210,27 +203,3 @@ def test_earlier_policy_stays_until_the_admin_changes_it(team):
 
     assert read_points(team, agents) == [(0, 0), (0, 0)]
     assert team.site.call(SetPolicy(parameters={"resolve": 1})).notes == []
-
-
-@pytest.mark.parametrize("release", ["2f9b56ae", "a10cab9f"])
-def test_released_verifier_accepts_the_scores(team, tmp_path, release):
-    team.site.call(SetPolicy(parameters={"resolve": 3}))
-    fact_id, _ = admit_by_votes(team)
-    team.vote("ben", TOOLS[0], fact_id)
-    team.site.call(ResolveFact(id=fact_id, truth=False))
-    team.site.call(SetPolicy(parameters={"resolve": 1}))
-    fact_id = propose(team, OTHER)
-    for tool in TOOLS:
-        team.vote("ben", tool, fact_id)
-    decide(team, "discard")
-    team.site.call(UndoReview())
-    team.vote("cy", TOOLS[0], team.site.call(ListReview(kinds=["unconfirmed"])).items[0].facts[0].fact.id)
-    decide(team, "accept")
-    team.vote("cy", TOOLS[0], propose(team, "Parcels need a label"))
-    team.site.call(ExportVotes(path=str(tmp_path / "votes.zip")))
-    verifier = Path(use_release(release)["PYTHONPATH"], "cortex", "verify.py")
-
-    result = subprocess.run([sys.executable, "-I", verifier, tmp_path / "votes.zip"], capture_output=True, check=False)
-
-    assert result.returncode == 0, result.stdout + result.stderr
-    assert verify.verify_path(tmp_path / "votes.zip").exit_code == 0

@@ -150,7 +150,7 @@ def test_the_same_state_gives_the_same_document(voted_memory: Memory, tmp_path: 
 
     assert first.digest == second.digest
     document = json.loads((tmp_path / "one.json").read_text())
-    assert document["format"] == "cortex-ledger/v1"
+    assert document["format"] == "cortex-ledger/v2"
     assert document["log"] == "votes"
     assert len(document["leaves"]) == 6
 
@@ -159,7 +159,7 @@ def test_an_archive_holds_the_leaves_and_checkpoints_alone(voted_memory: Memory,
     export_votes(voted_memory, tmp_path / "votes.zip")
 
     with zipfile.ZipFile(tmp_path / "votes.zip") as archive:
-        assert set(archive.namelist()) == {"README.md", "leaves.jsonl", "checkpoints.jsonl"}
+        assert set(archive.namelist()) == {"README.md", "format", "leaves.jsonl", "checkpoints.jsonl"}
         assert "for a vote ledger also `genesis <hash>`" in " ".join(archive.read("README.md").decode().split())
 
 

@@ -1,11 +1,6 @@
 """An admin vouches for a person or a group in one step, and takes it back."""
 
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
-from tests.earlier_releases import use_release
 from tests.sign_in.people_tokens import issue_token, name_agent
 from tests.votes.voting_team import TOOLS
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
@@ -18,7 +13,6 @@ from cortex.ops.agents.trust_level import TrustAgent
 from cortex.ops.agents.vouching import AGENTS_PER_PERSON_MAX
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.people import RemovePerson
-from cortex.ops.votes.exports import ExportVotes
 
 
 @pytest.fixture
@@ -184,16 +178,3 @@ def test_group_with_a_path_is_vouched_for_through_a_server(team, tmp_path):
 def test_write_key_cannot_vouch(team):
     assert team.send("ben", "/v1/agents/ben/trust", {"level": "standard"}).status_code == 403
     assert team.site.call(TrustAgent(name="ben", level="standard")).level == "standard"
-
-
-def test_last_release_verifies_the_log(team, fact, tmp_path):
-    team.trust("group:dev")
-    team.vouch("ben")
-    team.vote("ben", TOOLS[0], fact)
-    team.trust("ben", "untrusted")
-    team.site.call(ExportVotes(path=str(tmp_path / "votes.json")))
-    verifier = Path(use_release("2f9b56ae")["PYTHONPATH"], "cortex", "verify.py")
-
-    result = subprocess.run([sys.executable, "-I", verifier, tmp_path / "votes.json"], capture_output=True, check=False)
-
-    assert result.returncode == 0, result.stdout + result.stderr

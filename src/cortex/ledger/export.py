@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, BinaryIO, Literal
 
 from cortex.base import limits
+from cortex.base.formats import LEDGER_FORMAT
 from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.db.connect import Tx
@@ -29,6 +30,7 @@ _README = """This is a Cortex ledger: the entries of one log, and its signed che
 
 leaves.jsonl       one entry per line, exactly the bytes that were hashed (RFC 8785, RFC 9162)
 checkpoints.jsonl  the signed checkpoints (C2SP signed note), one JSON object per line
+format             the name and number of this format
 
 Check it with `python verify.py PATH --trust FILE`. Take verify.py from a copy of Cortex that you trust. It is a single
 file that needs only Python 3.9 or later. FILE contains the line `log <key>`, and for a vote ledger also
@@ -116,6 +118,7 @@ def _encode_notes(notes: list[Any]) -> Iterator[bytes]:
 def _write_directory(target: Path, bundle: Bundle) -> None:
     with files.create_folder(target) as folder:
         files.write_atomically(folder / "README.md", _README.encode())
+        files.write_atomically(folder / "format", f"{LEDGER_FORMAT}\n".encode())
         with files.create_file(folder / "checkpoints.jsonl") as file:
             file.writelines(_encode_notes(bundle.notes))
         with files.create_file(folder / "leaves.jsonl") as file:
@@ -125,6 +128,7 @@ def _write_directory(target: Path, bundle: Bundle) -> None:
 def _write_zip(file: BinaryIO, bundle: Bundle) -> None:
     with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
         archive.writestr("README.md", _README)
+        archive.writestr("format", f"{LEDGER_FORMAT}\n")
         archive.writestr("checkpoints.jsonl", b"".join(_encode_notes(bundle.notes)))
         with archive.open("leaves.jsonl", "w", force_zip64=True) as entry:
             for leaf in bundle.read_leaves():
@@ -132,7 +136,7 @@ def _write_zip(file: BinaryIO, bundle: Bundle) -> None:
 
 
 def _write_json(file: BinaryIO, bundle: Bundle) -> None:
-    file.write(f'{{"format":"cortex-ledger/v1","log":"{bundle.log.layout.name}","leaves":['.encode())
+    file.write(f'{{"format":"{LEDGER_FORMAT}","log":"{bundle.log.layout.name}","leaves":['.encode())
     lines = (json.dumps(leaf.decode(), ensure_ascii=False).encode() for leaf in bundle.read_leaves())
     file.writelines((b",\n" if number else b"\n") + line for number, line in enumerate(lines))
     file.write(b'\n],"checkpoints":' + json.dumps(bundle.notes, ensure_ascii=False).encode() + b"}\n")

@@ -4,14 +4,14 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from cortex.base import limits
+from cortex.base import formats, limits
 from cortex.errors import Corrupt
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger import merkle
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.stored_log import StoredLog
 
-FORMAT = "cortex-proof/v1"
+FORMAT = formats.PROOF_FORMAT
 PROOF_EXTRA_BYTES_MAX = 4 << 10
 
 _HEADER = "c2sp.org/tlog-proof@v1\n"

@@ -136,7 +136,7 @@ def test_a_single_file_comes_back_as_it_is_and_several_as_parts(web: Web, tempor
     assert one.content.startswith(b"PK")
     told = message_from_bytes(b"content-type: " + several.headers["content-type"].encode() + b"\n\n" + several.content)
     names = [part.get_param("name", header="content-disposition") for part in told.walk()][1:]
-    assert names == ["answer", "path/README.md", "path/checkpoints.jsonl", "path/leaves.jsonl"]
+    assert names == ["answer", "path/README.md", "path/checkpoints.jsonl", "path/format", "path/leaves.jsonl"]
     assert lines.headers["content-type"] == "application/jsonl"
     assert json.loads(lines.text)["content"] == "Invoices leave on the 3rd"
     assert [*temporary.iterdir()] == []

@@ -4,6 +4,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from cortex.base.formats import LEDGER_FORMAT
 from cortex.base.result import Result
 from cortex.ledger.findings import Finding
 from cortex.ops.users.requests import UserRequest
@@ -43,7 +44,7 @@ class VerifyUser(UserRequest[UserVerification], frozen=True, kw_only=True):
 class UserLedger(Result, frozen=True, kw_only=True):
     """A user's chain, without any text. The offline verifier reads it as a JSON file."""
 
-    format: str = "cortex-ledger/v1"
+    format: str = LEDGER_FORMAT
     log: str = "transactions"
     leaves: list[str]
     checkpoints: list[str]
