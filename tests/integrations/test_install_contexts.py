@@ -40,9 +40,8 @@ def test_doctor_asks_for_an_upgrade_and_install_performs_it(home: Path) -> None:
     report = str(run(["doctor", "--json"]).body)
     cortex("install", *both)
 
-    assert "no hook briefs subagents yet: `cortex install --client claude-code --hooks` adds it" in report
-    assert "the skill for `cortex learn` is not installed yet" in report
-    assert "the plugin that briefs sessions is not installed yet: `cortex install --client opencode`" in report
+    assert "the Cortex hook is missing for SubagentStart" in report
+    assert "run `cortex install --client claude-code --hooks`" in report
     assert "SubagentStart" in path.read_text()
     assert "--no-keep" not in (home / PLUGIN).read_text()
     assert (home / SKILL).exists()

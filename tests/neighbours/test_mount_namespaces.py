@@ -227,20 +227,6 @@ def test_killed_write_in_a_hidden_worktree_is_left_to_its_side(
     assert [path.name for path in (tree / "src").iterdir()] == ["app.py"]
 
 
-def test_worker_of_an_earlier_release_is_replaced(machine: Machine, host: Side) -> None:
-    folder = machine.home / "code/.worker"
-    folder.mkdir(mode=0o700, parents=True)
-    # Its files were named without a mount namespace.
-    start = "from cortex.base import channel; channel.identify_view = lambda: ''"
-    code = f"{start}; from cortex.code.worker.server import main; main()"
-    with subprocess.Popen([sys.executable, "-c", code, machine.home / "code"], env=machine.environ) as earlier:
-        wait_until(lambda: list(folder.glob("*.address")))
-
-        assert host.list_symbols() == ["on_host"]
-
-        assert earlier.wait(30) == 0
-
-
 def test_forget_ends_the_resident_process_of_a_container(machine: Machine, host: Side, container: Container) -> None:
     (machine.folder / "guest-home").mkdir()
     guest = container("mount --bind .cortex guest-home", environ={"CORTEX_HOME": str(machine.folder / "guest-home")})

@@ -16,12 +16,11 @@ from cortex.integrations import (
     hooks_entry,
     mcp_entry,
     reversible_edit,
-    rules_text,
     shared_files,
     tool_access,
     tool_permissions,
 )
-from cortex.integrations.clients import HOSTS, ClientProgram, Files
+from cortex.integrations.clients import HOSTS, ClientProgram
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hook_options import CODE, NO_KEEP, split_options
 from cortex.integrations.hooks import events
@@ -36,13 +35,6 @@ _INHERITED_VARIABLES = re.compile(
     "HOME|LOGNAME|PATH|SHELL|TERM|USER|APPDATA|HOMEDRIVE|HOMEPATH|LOCALAPPDATA|PATHEXT|PROCESSOR_ARCHITECTURE"
     "|SYSTEMDRIVE|SYSTEMROOT|TEMP|USERNAME|USERPROFILE"
 )
-# The hooks that earlier versions did not install. They omitted the compaction hook only with --no-keep.
-_NEWER_HOOKS = {
-    "shell": "saves uncommitted files before shell commands",
-    "prompt": "adds facts to prompts",
-    "subagent": "briefs subagents",
-    "compact": "notices compactions",
-}
 
 
 class AccessReport(NamedTuple):
@@ -120,14 +112,12 @@ class InstalledEntry(NamedTuple):
 class TestableCommand(NamedTuple):
     """A Cortex command to test, its environment, and the database or server URL that it is configured to use.
 
-    Cortex settings are removed from the command and the environment, so that a test never touches real data. `note` is
-    for the user.
+    Cortex settings are removed from the command and the environment, so that a test never touches real data.
     """
 
     words: tuple[str, ...]
     environment: Mapping[str, str]
     memory: str
-    note: str = ""
 
 
 class SkipReason(NamedTuple):
@@ -238,30 +228,7 @@ def _read_server(link: InstalledEntry, text: str, machine: MachinePaths) -> Test
     words = [
         str(word) for word in (get_members(entry).get("command", ""), *get_elements(get_members(entry).get("args")))
     ]
-    command = _parse_command(link, words, ["mcp", "start"], environment, machine)
-    if isinstance(command, TestableCommand) and link.remembered and (part := _name_missing_part(link, machine)):
-        return command._replace(note=f"{part} is not installed yet: {link.repair_command} adds it")
-    return command
-
-
-def _name_missing_part(link: InstalledEntry, machine: MachinePaths) -> str | None:
-    """Name the file that an installation by an earlier version lacks."""
-
-    def is_installed(files: Files) -> bool:
-        paths = config_paths.list_files(files, link.scope, machine)
-        return any(rules_text.has_section(reversible_edit.read_text(path) or "") for path in paths)
-
-    host = link.host
-    if host.learn_skill != Files() and not is_installed(host.learn_skill):
-        return "the skill for `cortex learn`"
-    if (
-        host.hooks is not None
-        and host.hooks.is_script
-        and is_installed(host.rules)
-        and not is_installed(host.hooks.files)
-    ):
-        return "the plugin that briefs sessions"
-    return None
+    return _parse_command(link, words, ["mcp", "start"], environment, machine)
 
 
 def _check_file_is_read(link: InstalledEntry, machine: MachinePaths) -> SkipReason | None:
@@ -285,19 +252,13 @@ def _read_hooks(link: InstalledEntry, text: str, machine: MachinePaths) -> Testa
     missing = [
         event for event in hooks_entry.list_wanted_events(link.host, keep=link.keeps, code=code) if event not in lines
     ]
-    actions = set(map(events.get_action, missing))
-    if not actions <= _NEWER_HOOKS.keys() or (link.keeps and "compact" in actions):
+    if missing:
         raise _make_missing_error(link, f"the Cortex hook is missing for {', '.join(missing)}")
     event = next(event for event in link.host.events if events.get_action(event) == "recall")
     command = _parse_command(link, hooks_entry.split_words(lines[event]), ["hook", link.host.name, event], {}, machine)
-    if missing and isinstance(command, TestableCommand):
-        purpose = next(text for action, text in _NEWER_HOOKS.items() if action in actions)
-        return command._replace(note=f"no hook {purpose} yet: {link.repair_command} adds it")
     is_unguarded = any(hooks_entry.lacks_guard(link.host, name, line) for name, line in lines.items())
     if is_unguarded and isinstance(command, TestableCommand):
-        return command._replace(
-            note=f"a hook could block the client if Cortex is removed: {link.repair_command} fixes it"
-        )
+        raise Conflict("a hook could block the client if Cortex is removed", f"run {link.repair_command}")
     return command
 
 

@@ -80,8 +80,7 @@ async def _test_commands(commands: list[TestableCommand]) -> list[str | CortexEr
 
 
 def _add_memory_location(result: str | CortexError, command: TestableCommand) -> str | CortexError:
-    note = f"; {command.note}" if command.note else ""
-    return f"{result}; it uses {command.memory}{note}" if isinstance(result, str) else result
+    return f"{result}; it uses {command.memory}" if isinstance(result, str) else result
 
 
 async def _test_command(command: TestableCommand, trial: _Trial, gate: asyncio.Semaphore) -> str | CortexError:

@@ -103,7 +103,7 @@ def get_project_prefix(root: Path, context: NamingContext) -> str:
 
 
 def format_rename(own: str, project: str) -> str:
-    """Return the line of a settings file that records a rename. It is a comment, since 0.2.0 rejects unknown keys.
+    """Return the line of a settings file that records a rename. Users' repositories have it in this form.
 
     It names the repository, so that a copy of the file has no effect in another one.
     """

@@ -84,9 +84,6 @@ class WorkerLauncher:
         if sys.platform == "linux":
             with suppress(ConnectionError, FileNotFoundError):  # fail at once if a sandbox forbids sockets
                 channel.SocketChannel(os.devnull)
-            # The worker of an earlier release would keep resetting the index to its own version.
-            if greeted := launch.await_greeting(self._files.address_without_view, check):
-                launch.stop_process(greeted[0], check)
         for _ in range(STARTS_MAX):
             process = launch.spawn_detached(self._files, [*COMMAND, str(self._files.code_folder)])
             running = True

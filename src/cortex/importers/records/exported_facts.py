@@ -38,6 +38,8 @@ _COMPUTED = (
     "similar_to",
     "anchors",
     "pinned",
+    "states",
+    "caveats",
     "repeated_at",
     "later",
     NOT_CURRENT,

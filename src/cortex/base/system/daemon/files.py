@@ -22,7 +22,6 @@ class DaemonFiles:
         self._place = place
         stem = channel.build_path_stem(str(folder), place, installation)
         self._installation_name = Path(stem).name
-        self.address_without_view = Path(f"{stem}.address")
         if view:
             stem += f"-{channel.hash_path(view)}"
         # Contains the address of the socket or pipe while the process listens.
