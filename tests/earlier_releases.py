@@ -1,8 +1,10 @@
 """The sources of earlier releases, for tests that run them in a subprocess."""
 
+import io
 import re
 import subprocess
 import sys
+import tarfile
 import tempfile
 import venv
 from contextlib import closing
@@ -20,6 +22,7 @@ RELEASES = ROOT / ".venv" / "releases"
 # The commit of each version, as the changelog's last table lists them.
 COMMITS = dict(re.findall(r"(?m)^\| ([\d.]+) \| `(\w+)` \|", (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")))
 assert len(COMMITS) >= 6, "the table of releases in CHANGELOG.md has changed its format"
+LAST_VERSION, LAST_RELEASE = next(iter(COMMITS.items()))
 
 
 def use_release(commit: str) -> dict[str, str]:
@@ -46,13 +49,30 @@ def install_release(commit: str) -> Path:
     return python
 
 
-def _unpack_sources(commit: str, target: Path) -> None:
-    archive = subprocess.run(["git", "archive", commit, "src"], cwd=ROOT, capture_output=True, check=False)
+def read_files(commit: str, *paths: str) -> dict[str, bytes]:
+    """Return a commit's files at or below these paths, by their names."""
+    with tarfile.open(fileobj=io.BytesIO(_archive(commit, *paths))) as archive:
+        return {member.name: archive.extractfile(member).read() for member in archive if member.isfile()}
+
+
+def read_manual(commit: str) -> dict[str, str]:
+    return {
+        name: text.decode() for name, text in read_files(commit, "README.md", "docs").items() if name.endswith(".md")
+    }
+
+
+def _archive(commit: str, *paths: str) -> bytes:
+    archive = subprocess.run(["git", "archive", commit, *paths], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip(describe_missing(f"the commit {commit}", "git fetch --unshallow"))
+    return archive.stdout
+
+
+def _unpack_sources(commit: str, target: Path) -> None:
+    archive = _archive(commit, "src")
     RELEASES.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=RELEASES) as folder:
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
         try:
             Path(folder, "src").rename(target)
         except OSError:

@@ -37,6 +37,7 @@ import pytest
 from tests.docs.forked_cortex import serve_commands
 
 from cortex.cli.command_tree import build_root
+from earlier_releases import LAST_RELEASE, read_files, read_manual
 from local_model import FOLDER as MODEL_FOLDER
 from local_model import needs_model
 from sampling import PROFILE
@@ -268,26 +269,51 @@ def find_unknown_word(arguments: list[str]) -> str | None:
     return None
 
 
+def list_commands_to_run(markdown: str) -> list[str]:
+    return [block.text for block in parse_blocks(markdown) if block.is_run]
+
+
+def run_page(page: str, markdown: str, setup: str, folder: Path) -> None:
+    blocks = [block for block in parse_blocks(markdown) if block.is_run]
+    if any("cortex mirror" in block.text for block in blocks):
+        pytest.importorskip("surrealdb")
+    # A copy, because a page may remove the model.
+    shutil.copytree(MODEL_FOLDER, folder / "home" / ".cache" / "cortex" / "models" / MODEL_FOLDER.name)
+
+    failure = run_blocks(setup, blocks, folder, uuid.uuid4().hex)
+
+    shutil.rmtree(folder / "home" / ".cache", ignore_errors=True)
+    if failure:
+        pytest.fail(f"docs/{page}: {failure}", pytrace=False)
+
+
 @needs_linux
 @needs_model
 @pytest.mark.parametrize("page", list_runnable_pages())
 def test_page_runs(page: str, tmp_path: Path) -> None:
     markdown = (DOCS / page).read_text()
-    blocks = [block for block in parse_blocks(markdown) if block.is_run]
-    if any("cortex mirror" in block.text for block in blocks):
-        pytest.importorskip("surrealdb")
     setup = HERE / "setup" / f"{name_setup(page)}.sh"
-    # A copy, because a page may remove the model.
-    shutil.copytree(MODEL_FOLDER, tmp_path / "home" / ".cache" / "cortex" / "models" / MODEL_FOLDER.name)
 
-    failure = run_blocks(setup.read_text() if setup.exists() else "", blocks, tmp_path, uuid.uuid4().hex)
+    run_page(page, markdown, setup.read_text() if setup.exists() else "", tmp_path)
 
-    shutil.rmtree(tmp_path / "home" / ".cache", ignore_errors=True)
-    if failure:
-        pytest.fail(f"docs/{page}: {failure}", pytrace=False)
     if not page.startswith("guides/"):
         output = "".join(log.read_text(errors="replace") for log in tmp_path.glob("*.log"))
         assert find_unprinted_outputs(markdown, output) == []
+
+
+@needs_linux
+@needs_model
+@pytest.mark.system
+def test_pages_of_the_last_release_run(tmp_path: Path) -> None:
+    """Run the pages whose commands have changed since. The test above runs the others."""
+    setups = read_files(LAST_RELEASE, "tests/docs/setup")
+    for name, markdown in read_manual(LAST_RELEASE).items():
+        page = os.path.relpath(name, "docs")
+        is_runnable = page == README or page.startswith(("getting-started/", "guides/"))
+        today = (DOCS / page).read_text() if (DOCS / page).exists() else ""
+        if is_runnable and list_commands_to_run(markdown) != list_commands_to_run(today):
+            setup = setups.get(f"tests/docs/setup/{name_setup(page)}.sh", b"").decode()
+            run_page(page, markdown, setup, tmp_path / name_setup(page))
 
 
 def test_output_that_was_not_printed_is_found() -> None:

@@ -1,9 +1,8 @@
-"""Print everything that a Cortex offers to programs, one name a line. This script runs with any release.
+"""Print everything that a Cortex offers to programs, one name a line. This script also runs with the last release.
 
 Standard input may have an earlier release's lines. Their commands and tool arguments count if they work, even if they are hidden.
 """
 
-import importlib
 import inspect
 import itertools
 import json
@@ -14,20 +13,13 @@ import urllib.request
 import click
 
 import cortex
+from cortex.cli.command_tree import build_root
 
 CORTEX = [sys.executable, "-m", "cortex"]
 
 
 def run_cortex(*words):
     return json.loads(subprocess.run([*CORTEX, *words, "--json"], stdout=subprocess.PIPE, check=True).stdout)
-
-
-def load_root_command():
-    try:
-        module = importlib.import_module("cortex.cli.command_tree")
-    except ModuleNotFoundError:  # 0.1.0
-        module = importlib.import_module("cortex.cli.tree")
-    return module.build_root() if hasattr(module, "build_root") else module.root()
 
 
 def list_next_words(lines, prefix):
@@ -129,7 +121,7 @@ def list_routes():
 
 def main():
     earlier = sys.stdin.read().splitlines()
-    commands = list_commands(load_root_command(), "cortex", earlier)
+    commands = list_commands(build_root(), "cortex", earlier)
     print(*commands, *list_settings(), *list_python_names(), *list_tools(earlier), *list_routes(), sep="\n")
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -9,15 +10,11 @@ from pathlib import Path
 import pytest
 
 from cortex.base.version import __version__
-from earlier_releases import COMMITS, use_release
-from sampling import mark_cases
+from earlier_releases import COMMITS, LAST_RELEASE, LAST_VERSION, read_manual, use_release
 
 pytestmark = pytest.mark.system
 
 VERSIONS = list(COMMITS)
-FIRST_AND_LAST = mark_cases(
-    [(version,) for version in VERSIONS], lambda version: version in (VERSIONS[0], VERSIONS[-1])
-)
 FORGOTTEN = "The vault is behind the zebra painting"
 
 # An application of any release. It prints the ids of its facts.
@@ -116,13 +113,18 @@ def test_encrypted_backup_is_restored_with_its_keys(version, tmp_path):
     assert restored.run("ledger", "verify")["ok"]
 
 
-@pytest.mark.parametrize("version", FIRST_AND_LAST)
-def test_every_interface_is_still_offered(version, tmp_path):
+def test_every_documented_interface_is_still_offered(tmp_path):
     """Compare the commands, options, settings, Python methods, MCP tools, routes and JSON fields."""
     script = Path(__file__).with_name("list_interfaces.py")
-    earlier = Installation(tmp_path / "earlier", version).run_python(script)
+    earlier = Installation(tmp_path / "earlier", LAST_VERSION).run_python(script)
+    manual = set(split_names("\n".join(read_manual(LAST_RELEASE).values())))
 
     current = Installation(tmp_path / "current").run_python(script, stdin=earlier)
 
-    assert {line.split()[0] for line in earlier.splitlines()} == {"cortex", "setting", "python", "tool", "route"}
-    assert sorted(set(earlier.splitlines()) - set(current.splitlines())) == []
+    documented = {line for line in earlier.splitlines() if split_names(line)[-1] in manual}
+    assert {line.split()[0] for line in documented} == {"cortex", "setting", "python", "tool", "route"}
+    assert sorted(documented - set(current.splitlines())) == []
+
+
+def split_names(text):
+    return re.findall(r"[\w-]+", text)
