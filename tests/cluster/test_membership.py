@@ -21,6 +21,7 @@ import forked
 from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
 from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
 from cortex.cluster.membership import tokens
+from cortex.cluster.membership.messages import PATH_PREFIX
 from cortex.cluster.membership.roster import RosterEntry
 from cortex.errors import CortexError, Unavailable
 from suites import needs
@@ -134,7 +135,7 @@ def test_documented_commands_form_a_cluster_in_a_deep_folder(
     former.load_cert_chain("n3.db.cluster/member.pem", "n3.db.cluster/member.key")
 
     def ask_node1(tls: ssl.SSLContext) -> int:
-        url = f"https://127.0.0.1:{issuer.port}/v1/cluster/snapshot"
+        url = f"https://127.0.0.1:{issuer.port}{PATH_PREFIX}snapshot"
         return httpx2.post(url, verify=tls, trust_env=False, timeout=60).status_code
 
     assert ask_node1(anonymous) == 401

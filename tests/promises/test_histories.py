@@ -15,7 +15,7 @@ import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory.versions import histories
-from cortex.ops.erasure import places, scrub, stores
+from cortex.ops.erasure import places, scrub
 from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ListFacts
 from cortex.settings import state_files
@@ -587,19 +587,13 @@ def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
     assert list_texts(memory) == ["Tips: 需要计算器时请找安娜。"]
 
 
-@pytest.mark.parametrize("is_old", [False, True])
-def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site, is_old: bool) -> None:
+def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site) -> None:
     memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
     with without_links():
         ids = import_office(memory, "The office opens at 8", opens_at(8), opens_at(9))
     memory.sync_hub()
-    plan_erasure = stores.plan_erasure
 
-    def plan_one_version(*arguments: Any) -> Any:
-        return plan_erasure(*arguments)._replace(erased=ids[2:], shadowed=[])
-
-    with mock.patch.object(stores, "plan_erasure", plan_one_version if is_old else plan_erasure):
-        memory.forget(ids[2])
+    memory.forget(ids[2])
     memory.sync_hub()
 
     assert ids[:1] == [fact.id for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]

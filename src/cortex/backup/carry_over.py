@@ -512,9 +512,6 @@ class CarryOver:
         if current is None or "transactions" in self._side.lost:
             return set()
         undecided = set(erased).difference(erasure.select_with_original_erasure(current, erased))
-        hub_info = HUB_INFO.read(current)
-        if hub_info and hub_info.agent is not None and not hub_info.keeps_learned:  # an older hub refuses the actor
-            return undecided
         return undecided.union(map_learned(current, erased).values())
 
     def _record_share(self, tx: Tx, shared: Fact) -> None:

@@ -93,8 +93,6 @@ class SyncHandle:
         # was already reported.
         self.missing_reasons: dict[str, MissingReasons] = {}
         self.reported_clocks: set[str] = set()
-        # Whether each peer's last message said that a learned fact can outlive its message there.
-        self.keeps_learned: dict[str, bool] = {}
         # The erased facts not yet scrubbed at the last check, and since when. None before the first exchange.
         self.unscrubbed: tuple[list[str], float] | None = None
 
@@ -143,10 +141,6 @@ class SyncHandle:
 
     def peer_states(self) -> list[PeerState]:
         return [] if self._loop is None else self._loop.list_peer_states()
-
-    def list_doubtful_keepers(self) -> list[str]:
-        """List the peers that may erase a kept fact together with its message."""
-        return [peer.name for peer in self.peer_states() if not self.keeps_learned.get(peer.name)]
 
     def close(self) -> None:
         with self._changing:

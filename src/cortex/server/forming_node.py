@@ -15,7 +15,7 @@ from cortex.app import open_app
 from cortex.base.system.http_client import read_body
 from cortex.cluster.membership import addresses, certificates, discovery, forming, tables
 from cortex.cluster.membership.folder import MemberFolder
-from cortex.cluster.membership.messages import PATH_PREFIX
+from cortex.cluster.membership.messages import parse_topic
 from cortex.cluster.membership.roster import RosterEntry
 from cortex.cluster.membership.tokens import ParsedToken
 from cortex.errors import Conflict, CortexError, Unavailable
@@ -89,10 +89,10 @@ class _FormingNode:
             return self._folder.make_ssl_context(server=True)
 
     async def _answer_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["path"] != PATH_PREFIX + discovery.TOPIC:
-            await _refuse_client(scope, receive, send)
-            return
         try:
+            if parse_topic(scope["path"], self._peers.own.node) != discovery.TOPIC:
+                await _refuse_client(scope, receive, send)
+                return
             question = await read_body(Request(scope, receive).stream(), JOIN_BYTES_MAX, "the request")
             votes = await self._ctx.database.read(tables.count_vote_entries)
             response = Response(self._peers.answer_challenge(question, self._id, votes, None))

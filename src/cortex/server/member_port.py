@@ -20,7 +20,7 @@ from cortex.base.system.http_client import read_body
 from cortex.cluster.membership import certificates, tables
 from cortex.cluster.membership.folder import REPAIR_HINT, MemberFolder
 from cortex.cluster.membership.member import ClusterMember
-from cortex.cluster.membership.messages import PATH_PREFIX
+from cortex.cluster.membership.messages import parse_topic
 from cortex.cluster.membership.peers import PeerDirectory
 from cortex.cluster.membership.routes import JOIN_TOPICS, MemberRoutes
 from cortex.errors import Conflict, CortexError, Unavailable
@@ -147,7 +147,7 @@ class _MemberSite:
 
     async def _answer(self, request: Request) -> bytes | BinaryIO:
         peers = self._member.peers
-        topic = request.scope["path"].removeprefix(PATH_PREFIX)
+        topic = parse_topic(request.scope["path"], peers.own.node)
         if self._member.stopped:
             raise Unavailable(f"{peers.own.node} is stopping")
         if topic in JOIN_TOPICS:

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, Mock
 
-import apsw
 import httpx2
 import pytest
 from msgspec import Raw, structs
@@ -24,6 +23,7 @@ from ordering_members import Member, Members
 from cortex import backup as maintenance
 from cortex import requests as r
 from cortex.base.progress import ignore_progress
+from cortex.base.protocol import PROTOCOL
 from cortex.cli.node import build_site
 from cortex.cluster.consensus import etcd_log, housekeeping, journal, reports
 from cortex.cluster.consensus.batches import CommandBatch
@@ -204,8 +204,6 @@ def test_read_only_projects_reach_members_by_snapshot_and_by_update(cluster: Mem
     cluster.first.call(r.CreateKey(name="dev", projects=["*"], read_projects=["handbook"]))
     nodes = cluster.form()
     assert [node.call(r.ListKeys()).keys[0].read_projects for node in nodes] == [["handbook"]] * 3
-    with closing(apsw.Connection(str(cluster.folder / "snapshot.db"))) as snapshot:
-        assert snapshot.execute("SELECT name FROM api_key").fetchall() == []  # all that an older member reads
     cluster.wait_until(lambda: len(nodes[1].journal.status().members) == 3)
 
     updated = nodes[1].call(r.UpdateKey(id="dev", read_projects=["wiki"]))
@@ -373,15 +371,22 @@ def test_etcd_rollback_halts_even_members_that_cannot_detect_it(cluster: Members
     assert "it has lost changes that n1 has already applied" in n2.wait_for("halted")
 
 
-def test_an_unknown_command_halts_and_is_never_skipped(cluster: Members) -> None:
+@pytest.mark.parametrize(
+    ("batch", "problem"),
+    [
+        (CommandBatch("id", PROTOCOL, "", [Raw(b'{"type":"newer"}')]), "upgrade this node"),
+        (CommandBatch("id", PROTOCOL + 1, "", []), "this node runs an older Cortex than n9"),
+    ],
+)
+def test_an_unknown_batch_halts_and_is_never_skipped(cluster: Members, batch: CommandBatch, problem: str) -> None:
     n1, n2, _ = cluster.form()
     n1.vote()
     position = cluster.run(n1.app.context.database.read(read_position))
     newer = etcd_log.EtcdLog(n1.etcd, cluster.id, "n9")
 
-    cluster.run(newer.append(position, [], CommandBatch("id", 1, "", [Raw(b'{"type":"newer"}')])))
+    cluster.run(newer.append(position, [], batch))
 
-    assert "upgrade this node" in n2.wait_for("halted")
+    assert problem in n2.wait_for("halted")
     assert n2.journal.status().applied == position.applied
     assert n2.journal.status().lag == 1
 
@@ -436,10 +441,10 @@ def test_database_with_own_votes_must_discard_them_to_join(cluster: Members) -> 
 def test_trimming_waits_for_a_majority_and_briefly_for_absentees() -> None:
     now = "2026-03-09T09:00:00.000000Z"
     long_ago = "2026-03-01T09:00:00.000000Z"
-    slow = reports.MemberReport(1, now, OrderPosition(next={"a": 2}))
+    slow = reports.MemberReport(now, OrderPosition(next={"a": 2}))
     gone = structs.replace(slow, at=long_ago)
-    quick = reports.MemberReport(1, now, OrderPosition(next={"a": 9}, bytes=reports.BACKLOG_BYTES_MAX))
-    far = reports.MemberReport(1, now, OrderPosition(next={"a": 10}, bytes=reports.BACKLOG_BYTES_MAX + 1))
+    quick = reports.MemberReport(now, OrderPosition(next={"a": 9}, bytes=reports.BACKLOG_BYTES_MAX))
+    far = reports.MemberReport(now, OrderPosition(next={"a": 10}, bytes=reports.BACKLOG_BYTES_MAX + 1))
     cases = [(quick, quick, slow), (quick, quick, gone), (far, quick, slow), (far, gone, gone), (far,)]
 
     marks = [reports.find_trim_marks(dict(zip("abc", case, strict=False)), "abc", now) for case in cases]

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -24,7 +23,6 @@ from cortex.ops import fields
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.journal import Command
 from cortex.ops.node_state import device_policy
-from earlier_releases import use_release
 
 RULE = "Deploy on Tuesdays"
 
@@ -339,40 +337,6 @@ def test_hubs_rules_replace_those_that_a_device_had(sites: Sites, hub: Site, rul
 
     with pytest.raises(Forbidden, match="reviewed on the hub"):
         device.store("Skip the tests")
-
-
-@pytest.mark.system
-def test_released_device_is_named_and_held_back(hub: Site, laptop: Site, tmp_path: Path) -> None:
-    environment = use_release("2f9b56ae") | {
-        "HOME": str(tmp_path),
-        "CORTEX_PROJECT": "work",
-        "CORTEX_EMBEDDER_KIND": "none",
-    }
-
-    def old(*arguments: str) -> subprocess.CompletedProcess[str]:
-        command = [sys.executable, "-m", "cortex", *arguments]
-        return subprocess.run(command, env=environment, cwd=tmp_path, capture_output=True, text=True, check=False)
-
-    fact = hub.store(RULE)
-    old("hub", "set", hub.url, "--key", hub.make_key(name="old"))
-    old("hub", "sync")
-    laptop.sync()
-
-    everyone, older = hub.call(r.SetProject(project="work", admit="reviewed", yes=True)).warnings
-
-    assert everyone.endswith(": laptop, old")
-    assert older.endswith("upgrade them: old")
-    old("store", "An open fact", "--project", "open")
-    assert old("hub", "sync").returncode == 0
-    old("revise", fact.id, "Deploy on Fridays")
-    refused = old("hub", "sync")
-    assert refused.returncode != 0
-    assert "cannot change the reviewed project 'work'" in refused.stdout + refused.stderr
-    assert hub.texts() == ["An open fact", RULE]
-    hub.call(r.AdmitEntries(device="old", skip=True))
-    assert old("hub", "sync").returncode == 0
-    assert hub.texts() == ["An open fact", RULE]
-    assert old("ledger", "verify").returncode == 0
 
 
 @pytest.mark.system

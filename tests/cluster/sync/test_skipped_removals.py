@@ -1,4 +1,4 @@
-"""A hub can skip bulk removals from a device that does not check its own scope, such as an older release."""
+"""A hub can skip bulk removals from a device that does not check its own scope."""
 
 import pytest
 from sites import Site, Sites

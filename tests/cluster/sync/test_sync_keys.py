@@ -18,7 +18,7 @@ from cortex.ops.sync import compression
 from cortex.requests import ForgetFact, ImportFiles, ListProjects, RenameProject, RevokeKey, UnsetHub
 from cortex.server.rest import openapi
 
-HELLO = b'{"v":1,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
+HELLO = b'{"v":2,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
 
 
 def post(hub: Site, key: str, body: bytes, coding: str = "identity") -> tuple[int, Any]:
@@ -49,7 +49,7 @@ def test_a_bad_body_is_refused(hub: Site, monkeypatch: pytest.MonkeyPatch) -> No
         (400, HELLO, "deflate"),
         (415, HELLO, "br"),
         (400, b"", "identity"),
-        (400, HELLO.replace(b'"v":1', b'"v":2'), "identity"),
+        (400, HELLO.replace(b'"v":2', b'"v":3'), "identity"),
         (400, HELLO.replace(b"{}", b'{"o":"x"}'), "identity"),
     ]
 

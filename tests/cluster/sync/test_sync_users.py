@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 
 import pytest
-from msgspec import structs
 from sites import Site, Sites
 
 import cortex
@@ -17,11 +16,8 @@ from cortex.base.progress import ignore_progress
 from cortex.client.user_memory import SyncUserMemory
 from cortex.cluster.sync import round as sync_round
 from cortex.cluster.sync.loop import SyncLoop
-from cortex.cluster.sync.member_loop import MemberLoop
-from cortex.cluster.sync.peer import Peer
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.replication import outgoing
-from cortex.memory.state_records import HubInfo
 from cortex.ops.sync import exchange
 from cortex.ops.sync.answer import answer_message
 from cortex.requests import Backup, ExpireMessages, ForgetMessages, ImportFiles, UnretractFact
@@ -108,21 +104,14 @@ def test_erasure_without_the_hub_is_not_a_success(sites: Sites, hub: Site, open_
     assert hub.texts() == []
 
 
-def test_kept_facts_and_forgotten_messages_are_synced(
-    sites: Sites, hub: Site, open_view: OpenView, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_kept_facts_and_forgotten_messages_are_synced(sites: Sites, hub: Site, open_view: OpenView) -> None:
     laptop = sites("laptop").join(hub, scopes=["admin"])
     views = [open_view(hub), open_view(laptop)]
     message = {"id": "m1", "role": "user", "content": "I live in Vienna"}
     views[0].add(message)
     views[0].learn(lambda _: '{"facts": [{"text": "The user is Viennese.", "turn": "U1", "quote": "live in Vienna"}]}')
-    request = ForgetMessages(thread="chat", keep_learned=True)
-    with monkeypatch.context() as older:
-        older.setattr("cortex.ops.sync.hub.HubInfo", lambda **info: HubInfo(**info | {"keeps_learned": False}))
-        with pytest.raises(cortex.Unavailable, match="upgrade the hub"):
-            views[1].call(request)
 
-    views[1].call(request)
+    views[1].call(ForgetMessages(thread="chat", keep_learned=True))
     laptop.sync()
 
     for view in views:
@@ -176,27 +165,6 @@ def test_a_fact_is_withdrawn_if_its_message_changed_elsewhere(
     other.revise(message.id, tags=["seen"])
     laptop.sync()
     assert [len(view.list_facts(tags=["learned"])) for view in views] == [2, 2]
-
-
-def test_an_older_member_prevents_keeping_facts(
-    sites: Sites, hub: Site, open_view: OpenView, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    second = sites("second").serve()
-    peers = [Peer("second", second.url, key=second.make_key(scopes=["admin"]))]
-    hub.app.context.sync.attach(MemberLoop(hub.app.context, "first", lambda: peers))
-    laptop = sites("laptop").join(hub, scopes=["admin"])
-    ana = open_view(hub)
-    ana.add("I live in Vienna")
-    learn_home(ana)
-    request = ExpireMessages(before="now", keep_learned=True)
-    with monkeypatch.context() as older:
-        older.setattr(exchange, "SyncMessage", lambda **sent: SyncMessage(**sent | {"keeps_learned": False}))
-        for site in (hub, laptop):
-            with pytest.raises(cortex.Unavailable, match="erase the learned facts"):
-                site.call(request)
-
-    assert hub.call(request).facts == 1
-    assert len(open_view(second).list_facts()) == 2
 
 
 def list_learned(view: SyncUserMemory) -> list[str]:
@@ -256,14 +224,14 @@ def test_facts_of_an_earlier_text_are_not_kept(hub: Site, laptop: Site, open_vie
     assert ana.export() == []
 
 
-def send_logs(sender: Site, receiver: Site, *, member: bool = True, **fields: Any) -> None:
-    """Deliver one sync message. Unless the receiver is a `member`, the sender is its hub."""
-    side = exchange.ExchangeSide(receiver.app.context, "receiver", "sender", member=member)
-    request = structs.replace(asyncio.run(side.compose()), **fields)
-    asyncio.run(side.receive(asyncio.run(answer_message(sender.app.context, request, member=member))))
+def send_logs(sender: Site, receiver: Site) -> None:
+    """Deliver one sync message between members."""
+    side = exchange.ExchangeSide(receiver.app.context, "receiver", "sender", member=True)
+    request = asyncio.run(side.compose())
+    asyncio.run(side.receive(asyncio.run(answer_message(sender.app.context, request, member=True))))
 
 
-def test_members_keep_facts_and_send_them_to_no_older_member(hub: Site, sites: Sites, open_view: OpenView) -> None:
+def test_members_keep_the_learned_facts(hub: Site, sites: Sites, open_view: OpenView) -> None:
     second = sites("second")
     open_view(hub).add("I live in Vienna")
     send_logs(hub, second)
@@ -275,8 +243,6 @@ def test_members_keep_facts_and_send_them_to_no_older_member(hub: Site, sites: S
 
     for site in (hub, second):
         assert list_learned(open_view(site)) == HOME_FACTS
-        with pytest.raises(cortex.Conflict, match="would erase the facts"):
-            send_logs(site, sites("older"), keeps_learned=False)
 
 
 @pytest.fixture
@@ -293,18 +259,6 @@ def start_backlog(hub: Site, open_view: OpenView, monkeypatch: pytest.MonkeyPatc
         monkeypatch.setattr(outgoing, "read_ranges", partial(outgoing.read_ranges, entries_max=10))
 
     return start
-
-
-def test_no_part_of_a_backlog_with_kept_facts_reaches_an_older_peer(
-    hub: Site, sites: Sites, start_backlog: Callable[[], None]
-) -> None:
-    second = sites("second")
-    start_backlog()
-    send_logs(hub, second)
-
-    for site in (hub, second):
-        with pytest.raises(cortex.Conflict, match="would erase the facts"):
-            send_logs(site, sites("older"), keeps_learned=False)
 
 
 def test_an_adopted_erasure_spares_the_learned_facts(
@@ -419,21 +373,6 @@ def test_a_device_with_a_bound_key_can_adopt_an_erasure(
     assert device.join(second, agent="device").sync().ok
 
     assert sorted(fact.content for fact in open_view(second).export()) == HOME_FACTS
-
-
-def test_a_device_gets_no_erasure_that_its_hub_awaits(
-    hub: Site, sites: Sites, start_backlog: Callable[[], None]
-) -> None:
-    second = sites("second")
-    device = sites("device")
-    device.store("An entry that is not sent yet")
-    start_backlog()
-    send_logs(hub, second)
-
-    send_logs(second, device, member=False)
-
-    # An older device would write an ordinary `erase` entry for it.
-    assert device.column("SELECT id FROM fact WHERE erased_at IS NOT NULL") == []
 
 
 @pytest.mark.parametrize("backlog", [0, 30])

@@ -1,10 +1,9 @@
-"""The encoding of commands in etcd. Nodes of different versions read these bytes, so the format must never change."""
-
-from typing import Literal
+"""The encoding of commands in etcd. etcd keeps batches across an upgrade, so every earlier format stays readable."""
 
 import msgspec
 from msgspec import Raw, Struct
 
+from cortex.base.protocol import PROTOCOL, make_mismatch_error
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict, Invalid, TooLarge, Unavailable
 from cortex.memory.admission.policy import AdmissionRule, PolicyChanged
@@ -15,16 +14,6 @@ from cortex.ops.node_state.api_key_records import ApiKeyRecord, KeysChanged
 from cortex.votes import events
 from cortex.votes.events import AgentRegistered, Ballot, LogRestored, Signed
 
-FORMAT_VERSION: Literal[1] = 1
-# The version of the commands that this node can apply. Version 2 adds the policy of reviewed projects, version 3
-# included projects and the read-only projects of API keys, version 4 a project's checker, and version 5 the change of
-# an API key's scope.
-COMMANDS_VERSION = 5
-POLICY_VERSION = 2
-INCLUDES_VERSION = 3
-READ_PROJECTS_VERSION = 3
-CHECKER_VERSION = 4
-ROLES_VERSION = 5
 BATCH_COMMANDS_MAX = 256
 BATCH_BYTES_MAX = 1 << 20
 
@@ -38,10 +27,10 @@ class OrderHalted(Unavailable):
 
 
 class CommandBatch(Struct, frozen=True, forbid_unknown_fields=True):
-    """One value in etcd. `id` is random, and `previous` is the id of the same node's previous batch."""
+    """One value in etcd. `id` is random, `v` is its node's protocol, and `previous` is that node's previous id."""
 
     id: str
-    v: Literal[1]
+    v: int
     previous: str
     commands: list[Raw]
 
@@ -128,6 +117,9 @@ def decode_batch(encoded: bytes, node: str) -> tuple[CommandBatch, list[OrderedC
     """Decode a batch. Raises OrderHalted if this version cannot apply it."""
     try:
         batch = _decode_batch(encoded)
+        if batch.v > PROTOCOL:
+            mismatch = make_mismatch_error("this node", node, batch.v)
+            raise OrderHalted("UPGRADE_NEEDED", mismatch.message, mismatch.hint)
         return batch, [decode_command(command) for command in batch.commands]
     except (msgspec.DecodeError, UnicodeDecodeError, Invalid) as error:
         reason = error.message if isinstance(error, Invalid) else str(error)

@@ -7,7 +7,6 @@ from contextlib import suppress
 import msgspec
 
 from cortex.cluster.consensus import reports
-from cortex.cluster.consensus.batches import COMMANDS_VERSION
 from cortex.cluster.consensus.follower import OrderFollower
 from cortex.cluster.consensus.reports import MemberReport
 from cortex.cluster.etcd.client import EtcdError
@@ -44,7 +43,7 @@ class Housekeeper:
         follower = self._follower
         while True:
             if follower.position.epoch is not None:
-                report = MemberReport(COMMANDS_VERSION, self._ctx.now(), follower.position)
+                report = MemberReport(self._ctx.now(), follower.position)
                 try:
                     await follower.log.report(follower.position, msgspec.json.encode(report))
                     self.failure = None

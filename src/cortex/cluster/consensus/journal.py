@@ -23,12 +23,10 @@ from cortex.cluster.consensus.proposals import PrepareCommand, ProposalQueue
 from cortex.cluster.consensus.relay import RelayServer
 from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, CortexError, Unavailable
-from cortex.memory.admission.policy import PolicyChanged
+from cortex.errors import CortexError, Unavailable
 from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, LocalJournal, NeedsClusterOrder, Proposal
-from cortex.ops.node_state.api_key_records import KeysChanged
 
 POLL_SECONDS = 0.1
 RETRY_SECONDS = 0.05
@@ -100,7 +98,7 @@ class ClusterJournal:
         follower = self._follower = OrderFollower(self._ctx, log, self._node, members, fetch_snapshot)
         follower.jumped = lambda: self._queue.give_up_sent(Unavailable("this node had to catch up", "try again", 100))
         housekeeper = self._housekeeper = Housekeeper(self._ctx, follower, compact=compact)
-        relay = RelayServer(self._ctx, self, self._submit, self._check_versions)
+        relay = RelayServer(self._ctx, self, self._submit)
         work = (self._run(follower, housekeeper), housekeeper.run(), relay.run(), self._share_api_keys(follower))
         self._tasks = [asyncio.create_task(one) for one in work]
 
@@ -121,7 +119,7 @@ class ClusterJournal:
         if follower is None:
             return ConsensusStatus(state=state, problem=problem)
         size = max(follower.size, follower.position.applied)
-        own = reports.MemberReport(batches.COMMANDS_VERSION, now, follower.position)
+        own = reports.MemberReport(now, follower.position)
         members = {
             node: MemberProgress(
                 applied=report.position.applied,
@@ -187,38 +185,7 @@ class ClusterJournal:
 
     def _prepare[R](self, decide: Callable[[Tx], Proposal[R]], tx: Tx) -> tuple[bytes, AnswerReader]:
         proposal = decide(tx)
-        self._check_versions(proposal.command)
         return batches.encode_command(tx, proposal.command), proposal.answer
-
-    def _check_versions(self, command: object) -> None:
-        """Refuse a change that a member cannot apply. It would stop voting, and still accept the refused facts."""
-        follower = self._follower
-        if follower is None:
-            return
-        if isinstance(command, PolicyChanged) and command.includes:
-            action = "change what a project includes"
-            needed = batches.INCLUDES_VERSION
-        elif isinstance(command, PolicyChanged) and any(rule.checker for rule in command.rules):
-            action = "name a checker"
-            needed = batches.CHECKER_VERSION
-        elif isinstance(command, PolicyChanged):
-            action = "change the policy"
-            needed = batches.POLICY_VERSION
-        elif isinstance(command, KeysChanged) and any(key.has_changed_scope for key in command.keys):
-            action = "change a person's role"
-            needed = batches.ROLES_VERSION
-        elif isinstance(command, KeysChanged) and any(key.uses_read_projects for key in command.keys):
-            action = "give an API key read-only projects"
-            needed = batches.READ_PROJECTS_VERSION
-        else:
-            return
-        versions = {node: report.v for node, report in follower.reports.items()}
-        others = sorted(set(follower.members()) - {self._node})
-        if older := [node for node in others if versions.get(node, 0) < needed]:
-            raise Conflict(
-                f"cannot {action}: these members run an older Cortex, or have never run: {', '.join(older)}",
-                "upgrade and start them, or remove them from the cluster",
-            )
 
     async def _submit_until_fresh(self, prepare: PrepareCommand | None, seconds: float) -> object:
         deadline = time.monotonic() + seconds
@@ -299,8 +266,7 @@ class ClusterJournal:
     async def _share_api_keys(self, follower: OrderFollower) -> None:
         while True:
             if follower.is_current:
-                # The cluster status reports an outage. A conflict ends when the older members are upgraded.
-                with suppress(Unavailable, Conflict):
+                with suppress(Unavailable):  # The cluster status reports an outage.
                     return await lifecycle.share_api_keys(self._ctx.database, self)
             await asyncio.sleep(RETRY_SECONDS)
 

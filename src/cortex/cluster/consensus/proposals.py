@@ -10,9 +10,10 @@ from dataclasses import dataclass, field
 from msgspec import Raw
 
 from cortex.base import limits
+from cortex.base.protocol import PROTOCOL
 from cortex.cluster.consensus import batches
 from cortex.cluster.consensus.apply import AnswerReader, StaleDecision
-from cortex.cluster.consensus.batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, FORMAT_VERSION, CommandBatch
+from cortex.cluster.consensus.batches import BATCH_BYTES_MAX, BATCH_COMMANDS_MAX, CommandBatch
 from cortex.cluster.consensus.housekeeping import wait_for_event
 from cortex.cluster.consensus.position import OrderPosition
 from cortex.db.connect import Tx
@@ -102,7 +103,7 @@ class ProposalQueue:
         while callers := self._select_callers(may_propose):
             number = position.get_next_number(self._node)
             previous = position.last_ids.get(self._node, "")
-            sent = _SentBatch(number, CommandBatch(secrets.token_hex(8), FORMAT_VERSION, previous, []), [], [])
+            sent = _SentBatch(number, CommandBatch(secrets.token_hex(8), PROTOCOL, previous, []), [], [])
             await self._fill_batch(sent, callers)
             if sent.callers:
                 self._sent.append(sent)

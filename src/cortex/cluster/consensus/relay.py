@@ -114,16 +114,11 @@ class RelayServer:
     """The running node's handler for requests in the relay table."""
 
     def __init__(
-        self,
-        ctx: Context,
-        order: ClusterOrder,
-        submit: Callable[[PrepareCommand, float], Awaitable[object]],
-        check: Callable[[object], None],
+        self, ctx: Context, order: ClusterOrder, submit: Callable[[PrepareCommand, float], Awaitable[object]]
     ) -> None:
         self._ctx = ctx
         self._order = order
         self._submit = submit
-        self._check = check
         self._serving: set[str] = set()
 
     async def run(self) -> None:
@@ -175,7 +170,6 @@ class RelayServer:
             await self._order.catch_up(request.seconds)
             return _Outcome()
         command = batches.decode_command(request.command).command
-        self._check(command)
         if isinstance(command, EventsOrdered):
             clock_check.check_ahead(command.at, self._ctx.now(), "change")
         applied = await self._submit(lambda tx: (request.command, lambda tx, applied: applied), request.seconds)

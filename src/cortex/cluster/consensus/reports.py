@@ -18,9 +18,8 @@ FIRST_MEMBERS = 3
 
 
 class MemberReport(Struct, frozen=True):
-    """A member's clock and position. `v` is the newest version of commands that it can apply."""
+    """A member's clock and position."""
 
-    v: int
     at: str
     position: OrderPosition
 

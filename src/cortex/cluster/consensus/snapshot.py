@@ -22,11 +22,6 @@ from cortex.votes import log as logs
 # The tables derived from the log. Installing a snapshot replaces these, extends vote_ledger and merges the rest.
 _DERIVED = ("vote_log", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "vote_judged")
 _TABLES = (*_DERIVED, "vote_ledger", "vote_merkle_roots", "api_key", "admission_policy", "project_include")
-# An older member would ignore a key's read-only projects, so such keys travel in a table that it does not read.
-_SEPARATE_KEYS = """
-CREATE TABLE mixed_api_key AS SELECT * FROM api_key WHERE read_projects IS NOT NULL AND revoked_at IS NULL;
-DELETE FROM api_key WHERE id IN (SELECT id FROM mixed_api_key)"""
-_JOIN_KEYS = "CREATE TEMP VIEW api_key AS SELECT * FROM main.api_key UNION ALL SELECT * FROM main.mixed_api_key"
 
 
 async def write_snapshot(ctx: Context, path: Path) -> None:
@@ -57,7 +52,6 @@ def _write(tx: Tx, path: Path) -> None:
         for table in _TABLES:
             target.execute(str(query_value(tx, "SELECT sql FROM sqlite_schema WHERE name = ?", (table,))))
             _copy_rows(tx, target, table)
-        target.execute(_SEPARATE_KEYS)
         target.execute("CREATE TABLE position (json BLOB)")
         target.execute("INSERT INTO position VALUES (?)", (msgspec.json.encode(read_position(tx)),))
         target.execute("COMMIT")
@@ -79,8 +73,6 @@ def _install(tx: Tx, path: Path, epoch: str | None, *, discard: bool) -> bool:
             _copy_rows(source, tx, table)
         _copy_rows(source, tx, "vote_ledger", f"id > {common}")
         _copy_rows(source, tx, "vote_merkle_roots", f"vote_end_id > {common}")
-        if source.table_exists("main", "mixed_api_key"):
-            source.execute(_JOIN_KEYS)
         keys = api_key_records.read_records(source)
         api_key_records.KeysChanged(keys).apply(tx)
         _install_policy(tx, source, is_joining=epoch is None)
@@ -102,8 +94,7 @@ def _install_policy(tx: Tx, source: Tx, *, is_joining: bool) -> None:
                 "give them the same policy on both sides with `cortex project set`",
             )
         policy.delete_rules(tx)
-    if source.table_exists("main", "admission_policy"):  # an older member has no policy
-        policy.PolicyChanged(tuple(policy.list_rules(source))).apply(tx)
+    policy.PolicyChanged(tuple(policy.list_rules(source))).apply(tx)
 
 
 def _install_includes(tx: Tx, source: Tx, *, is_joining: bool) -> None:
@@ -111,8 +102,7 @@ def _install_includes(tx: Tx, source: Tx, *, is_joining: bool) -> None:
     own = includes.list_rules(tx) if is_joining else []
     if is_joining:
         tx.execute("DELETE FROM project_include")
-    if source.table_exists("main", "project_include"):  # an older member has none
-        policy.PolicyChanged((), tuple(includes.list_saved(source))).apply(tx)
+    policy.PolicyChanged((), tuple(includes.list_saved(source))).apply(tx)
     rules = includes.list_rules(tx)
     for rule in own:
         if rule.is_included and rule.project not in includes.select_included(rules, rule.pattern):
@@ -177,7 +167,7 @@ def _drop_entries_after(tx: Tx, common: int) -> bool:
 
 
 def _copy_rows(source: Tx, target: Tx, table: str, condition: str = "1") -> None:
-    """Copy only the columns that both sides have, because members may be one version apart."""
+    """Copy only the columns that both sides have, because members with one protocol may differ in their schemas."""
     ours, theirs = ({str(row[1]) for row in tx.execute(f"PRAGMA table_info({table})")} for tx in (target, source))
     columns = sorted(ours & theirs)
     names = ", ".join(f'"{name}"' for name in columns)

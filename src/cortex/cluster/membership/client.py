@@ -63,7 +63,7 @@ class MemberClient:
         try:
             async with self._http.stream("POST", url, content=msgspec.json.encode(body), timeout=timeout) as response:
                 if response.status_code != HTTPStatus.OK:
-                    raise decode_error(await response.aread())
+                    raise decode_error(await response.aread(), member.node)
                 yield response
         except (httpx2.HTTPError, OSError) as error:
             why = str(error) or type(error).__name__
@@ -89,7 +89,7 @@ def call_issuer(token: ParsedToken, topic: str, request: JoinRequest, answer: Bi
             connection.request("POST", PATH_PREFIX + topic, msgspec.json.encode(request))
             response = connection.getresponse()
             if response.status != HTTPStatus.OK:
-                raise decode_error(response.read())
+                raise decode_error(response.read(), address)
             shutil.copyfileobj(response, answer)
             if response.length:
                 raise http.client.IncompleteRead(b"", response.length)

@@ -147,5 +147,5 @@ async def _post_challenge(peer: ListedNode, question: bytes) -> bytes:
     except (httpx2.HTTPError, OSError, UnicodeError) as error:
         raise Unavailable(f"cannot reach {address} ({str(error) or type(error).__name__})") from None
     if response.status_code != HTTPStatus.OK:
-        raise decode_error(answer)
+        raise decode_error(answer, address)
     return answer

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from cortex.base import times
 from cortex.cluster.consensus import lifecycle, shared_keys, snapshot
-from cortex.cluster.consensus.batches import COMMANDS_VERSION
 from cortex.cluster.etcd import external, program
 from cortex.cluster.membership import addresses, certificates, status, tables, tokens
 from cortex.cluster.membership.client import CONNECT_SECONDS, call_issuer
@@ -188,7 +187,7 @@ async def _propose_entry(
     async def propose() -> tuple[JoinRequest, Roster]:
         entry = _make_entry(settings, folder, request, host)
         attempt = hashlib.sha256(folder.key.read_bytes()).hexdigest()
-        join_request = JoinRequest(secret=token.secret, attempt=attempt, entry=entry, commands_version=COMMANDS_VERSION)
+        join_request = JoinRequest(secret=token.secret, attempt=attempt, entry=entry)
         return join_request, decode_message(await _ask_issuer(token, "join-check", join_request), Roster)
 
     try:

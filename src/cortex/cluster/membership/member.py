@@ -118,6 +118,7 @@ class ClusterMember:
         current = status.build_status(peers.roster, peers.own, peers.contacts)
         version = None if self._etcd_status is None else self._etcd_status.version
         warnings = [*current.warnings, *(program.list_version_warnings(version) if version else [])]
+        warnings += [str(peers.mismatches[other.id]) for other in peers.list_others() if other.id in peers.mismatches]
         reachable = {member.node for member in current.members if member.reachable}
         failed = [peer for peer in self._sync.list_peer_states() if peer.error and peer.name in reachable]
         warnings += [f"the last sync of facts with {peer.name} failed: {peer.error}" for peer in failed]

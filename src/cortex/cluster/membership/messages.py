@@ -1,15 +1,21 @@
-"""The JSON messages on the member port. New fields need defaults, because versions differ during an upgrade."""
+"""The JSON messages on the member port. New fields need defaults, unless the protocol number is raised."""
+
+import re
 
 import msgspec
 from msgspec import Struct
 
+from cortex.base.protocol import PROTOCOL, make_mismatch_error
 from cortex.cluster.membership.certificates import CertificateAuthority
 from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import BY_KIND, CortexError, Invalid, Unavailable
 from cortex.ops.client.responses import Problem
 from cortex.ops.node_state.cluster import MemberRole
 
-PATH_PREFIX = "/v1/cluster/"
+# The path names the protocol, so a member with another one never runs the request.
+PATH_PREFIX = f"/v{PROTOCOL}/cluster/"
+
+_ANY_PREFIX = re.compile(r"/v([0-9]{1,9})/cluster/")
 
 
 class Heartbeat(Struct, frozen=True, kw_only=True):
@@ -33,7 +39,6 @@ class JoinRequest(Struct, frozen=True, kw_only=True):
     secret: bytes
     attempt: str
     entry: RosterEntry
-    commands_version: int = 1
 
 
 class JoinAnswer(Struct, frozen=True, kw_only=True):
@@ -42,6 +47,14 @@ class JoinAnswer(Struct, frozen=True, kw_only=True):
     roster: Roster
     authority: CertificateAuthority
     shared_keys: bytes
+
+
+def parse_topic(path: str, node: str) -> str:
+    """Return the topic of a request to `node`. Raises Unavailable if the caller has another protocol."""
+    prefix = _ANY_PREFIX.match(path)
+    if prefix and int(prefix[1]) != PROTOCOL:
+        raise make_mismatch_error(node, "this node", int(prefix[1]))
+    return path.removeprefix(PATH_PREFIX)
 
 
 def decode_message[T](body: bytes, kind: type[T]) -> T:
@@ -54,6 +67,8 @@ def decode_message[T](body: bytes, kind: type[T]) -> T:
         ) from None
 
 
-def decode_error(body: bytes) -> CortexError:
+def decode_error(body: bytes, sender: str) -> CortexError:
     problem = decode_message(body, Problem)
+    if problem.protocol != PROTOCOL:
+        return make_mismatch_error("this node", sender, problem.protocol)
     return BY_KIND.get(problem.kind, Unavailable)(problem.detail, problem.hint, problem.retry_after_ms)

@@ -40,6 +40,8 @@ class PeerDirectory:
         self.folder = folder
         self.roster = folder.read_roster()
         self.contacts: dict[str, PeerContact] = {}
+        # The refusal of each member whose last response showed another protocol, by member id.
+        self.mismatches: dict[str, CortexError] = {}
         self._own_id = folder.read_own_id()
         self.client = MemberClient(folder)
 
@@ -74,6 +76,7 @@ class PeerDirectory:
             logger.info("the members are now %s", ", ".join(member.node for member in roster.members))
 
     def record_heartbeat(self, member: RosterEntry, heartbeat: Heartbeat) -> None:
+        self.mismatches.pop(member.id, None)
         self.contacts[member.id] = PeerContact(heartbeat, times.now(), time.monotonic())
         self.save_roster(self.roster.merge(heartbeat.roster))
 
@@ -85,6 +88,8 @@ class PeerDirectory:
         except Forbidden:
             self.save_roster(self.roster.remove_member(self.own))
         except CortexError as error:
+            if error.reason == "protocol_mismatch":
+                self.mismatches[member.id] = error
             contact = self.contacts.get(member.id)
             if contact is not None and not contact.failed:
                 contact.failed = True

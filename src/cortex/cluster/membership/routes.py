@@ -10,16 +10,12 @@ from typing import BinaryIO
 import msgspec
 
 from cortex.cluster.consensus import shared_keys, snapshot
-from cortex.cluster.consensus.batches import INCLUDES_VERSION, POLICY_VERSION, READ_PROJECTS_VERSION, ROLES_VERSION
 from cortex.cluster.etcd import members
 from cortex.cluster.membership import addresses, discovery, joining, leaving, tables, tokens
 from cortex.cluster.membership.member import ClusterMember
 from cortex.cluster.membership.messages import Heartbeat, JoinAnswer, JoinRequest, decode_message
 from cortex.cluster.membership.roster import MEMBERS_MAX, Roster, RosterEntry
 from cortex.errors import Conflict, Invalid, NotFound, Unavailable
-from cortex.memory.admission import policy
-from cortex.memory.gate import includes
-from cortex.ops.node_state.api_key_records import read_records
 
 # The topics used while joining. A token or cluster.secret authenticates them, instead of a certificate.
 JOIN_TOPICS = (discovery.TOPIC, "join-check", "join-snapshot", "join")
@@ -48,7 +44,7 @@ class MemberRoutes:
         if topic == "snapshot":
             return await self._open_snapshot()
         if topic not in self._topics:
-            raise NotFound(f"{self._peers.own.node} does not support the request {topic[:40]!r}", "upgrade that member")
+            raise NotFound(f"{self._peers.own.node} does not support the request {topic[:40]!r}")
         return msgspec.json.encode(await self._topics[topic](caller, body))
 
     async def answer_joiner(self, topic: str, body: bytes) -> bytes | BinaryIO:
@@ -56,9 +52,6 @@ class MemberRoutes:
         if topic == discovery.TOPIC:
             return await self._report_membership(body)
         request = decode_message(body, JoinRequest)
-        has_reviewed = await self._ctx.database.read(policy.has_reviewed)
-        include_rules = await self._ctx.database.read(includes.list_rules)
-        api_keys = await self._ctx.database.read(read_records)
         peers = self._peers
         joiner = hashlib.sha256(f"{request.entry.id} {request.attempt}".encode()).hexdigest()
         has_secret = self._listed and hmac.compare_digest(request.secret, self._listed.derive_join_secret(peers.own.id))
@@ -69,19 +62,6 @@ class MemberRoutes:
             joining.check_may_admit(peers.roster, peers.own)
             roster = peers.roster
         _check_entry(roster, request.entry)
-        if has_reviewed and request.commands_version < POLICY_VERSION:
-            raise Conflict(
-                "this cluster has reviewed projects, which an older Cortex cannot enforce", "upgrade this node"
-            )
-        if include_rules and request.commands_version < INCLUDES_VERSION:
-            raise Conflict("this cluster has included projects, which an older Cortex ignores", "upgrade this node")
-        if request.commands_version < READ_PROJECTS_VERSION and any(key.uses_read_projects for key in api_keys):
-            raise Conflict(
-                "this cluster has API keys with read-only projects, which an older Cortex cannot enforce",
-                "upgrade this node",
-            )
-        if request.commands_version < ROLES_VERSION and any(key.has_changed_scope for key in api_keys):
-            raise Conflict("this cluster has changed roles, which an older Cortex cannot enforce", "upgrade this node")
         if topic == "join-check":
             return msgspec.json.encode(peers.roster)
         if topic == "join-snapshot":

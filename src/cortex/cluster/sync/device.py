@@ -143,7 +143,6 @@ class DeviceLoop(SyncLoop):
         if info.policy != await ctx.database.read(device_policy.read_copied_rules):  # before any proposal arrives
             await ctx.database.write(partial(device_policy.save_hub_info, hub=info))
         round_.side.actor = info.agent or round_.side.actor
-        round_.side.is_bound = info.agent is not None
         if may_follow_files(ctx.settings):
             from cortex.ingest.following import exposed  # most memories follow no files
 

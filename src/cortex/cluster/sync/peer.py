@@ -16,6 +16,7 @@ from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.ops.client import http, responses
 from cortex.ops.operation import Request
 from cortex.ops.sync import compression
+from cortex.server.headers import build_project_header
 
 CONNECT_SECONDS = 5
 # The read timeouts. A large message gets more time, because the peer stores it before it responds.
@@ -42,7 +43,7 @@ class PeerConnection:
 
     def __init__(self, peer: Peer) -> None:
         self.peer = peer
-        headers = {"user-agent": f"cortex/{__version__}", "accept-encoding": "deflate"}
+        headers = {"user-agent": f"cortex/{__version__}", "accept-encoding": "deflate"} | build_project_header()
         if peer.key is not None:
             headers["authorization"] = f"Bearer {peer.key}"
         # Members connect to each other directly, but a device may need its network's proxy.
@@ -78,7 +79,7 @@ class PeerConnection:
         await self._http.aclose()
 
     def make_bad_response_error(self, why: str) -> Unavailable:
-        return Unavailable(f"invalid response from {self.peer.name}: {why}", "check its URL and its version of Cortex")
+        return Unavailable(f"invalid response from {self.peer.name}: {why}", "check its URL")
 
     async def _send(self, request: httpx2.Request) -> bytes:
         try:

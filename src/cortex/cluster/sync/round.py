@@ -111,7 +111,6 @@ class SyncRound:
             total += self.lag.to_receive
         self.lag = await self.side.receive(reply, lambda done, _, label: self._progress(done, total, label))
         self.peer_heads = reply.have
-        self._ctx.sync.keeps_learned[self.connection.peer.name] = reply.keeps_learned
         self._refused_by_peer |= reply.refused
         self._shared.clear()
         self._shared |= {

@@ -5,8 +5,8 @@ from typing import Annotated, NamedTuple
 from msgspec import Meta, Struct
 
 from cortex.base import limits
+from cortex.base.protocol import PROTOCOL
 
-VERSION = 1
 # The sender's limits for one message. Batches are never split, so a larger batch is sent by itself.
 SEND_ENTRIES = 5_000
 SEND_BYTES = 4 << 20
@@ -108,7 +108,7 @@ class ProbeAnswer(Struct, frozen=True, kw_only=True):
 
 
 class SyncMessage(Struct, frozen=True, kw_only=True):
-    """A sync request or response. Unknown fields are ignored, so that later versions can add fields.
+    """A sync request or response. `v` is the sender's protocol, and unknown fields are ignored.
 
     `have` maps each origin to `<size>:<first 16 hex digits of its head>`. `reasons` requests the reason texts of these
     events, and `reason_texts` contains those that the peer requested. `forks` lists the origins whose histories differ,
@@ -116,7 +116,7 @@ class SyncMessage(Struct, frozen=True, kw_only=True):
     a `probe` contains only a `probe_answer`.
     """
 
-    v: int = VERSION
+    v: int = PROTOCOL
     node: Name
     at: Name
     have: Annotated[dict[Name, Name], Meta(max_length=ORIGINS_MAX)] = {}
@@ -127,9 +127,3 @@ class SyncMessage(Struct, frozen=True, kw_only=True):
     refused: Annotated[dict[Name, Name], Meta(max_length=ORIGINS_MAX)] = {}
     probe: Probe | None = None
     probe_answer: ProbeAnswer | None = None
-    # False for an earlier release, whose `forget` erases only the version that it names.
-    erases_histories: bool = False
-    # False for an earlier release, which erases all facts that were learned from an erased message.
-    keeps_learned: bool = False
-    # False for an earlier release, which takes the proposals of a reviewed project for admitted facts.
-    hides_proposals: bool = False

@@ -4,14 +4,13 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.base.ids import to_hex
-from cortex.base.user_projects import USER_PROJECT_GLOB, is_user_project
+from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.changes import derived_data
 from cortex.memory.erasure.erasure import ADOPTING_ACTOR
 from cortex.memory.facts import change_versions
-from cortex.memory.learned.messages import map_learned
 from cortex.memory.projects import projects
 from cortex.memory.replication import rule, settle
 
@@ -44,23 +43,10 @@ def has_orphans(tx: Tx) -> bool:
     return query_value(tx, "SELECT 1 FROM awaited_erase") is not None
 
 
-def list_origins_of_user_orphans(tx: Tx) -> list[str]:
-    """List the logs with entries of a user's facts whose `erase` entry is awaited."""
-    rows = tx.execute(
-        "SELECT DISTINCT l.origin FROM awaited_erase AS a CROSS JOIN transactions AS t ON t.subject = a.fact_id"
-        " JOIN ledger_log AS l ON l.id = t.log WHERE t.project GLOB ?",
-        (USER_PROJECT_GLOB,),
-    )
-    return [str(origin) for (origin,) in rows]
-
-
-def adopt_orphans(
-    tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None, prefers_actor: bool = False
-) -> int:
+def adopt_orphans(tx: Tx, key: NodeKey, *, at: str, actor: str, api_key: str | None = None) -> int:
     """Write up to one batch of missing `erase` entries and return the count. Call this after a full sync with a peer.
 
     The node that forgot these facts may have been restored from a backup. Without the entries it would keep the texts.
-    With `prefers_actor`, only a message that has learned facts gets `ADOPTING_ACTOR`.
     """
     rows: list[Any] = tx.execute(
         "SELECT f.id, p.name FROM awaited_erase AS a CROSS JOIN fact AS f ON f.id = a.fact_id"
@@ -69,12 +55,9 @@ def adopt_orphans(
     ).fetchall()
     if not rows:
         return 0
-    sparing = {fact_id for fact_id, project in rows if is_user_project(project)}
-    if prefers_actor:
-        sparing = set(map_learned(tx, sparing).values())
     log = chain.LogAppender(checkpoint_signing.ensure_log(tx, key, at=at, actor=actor))
     for fact_id, project in rows:
-        log.begin(at, ADOPTING_ACTOR if fact_id in sparing else actor)
+        log.begin(at, ADOPTING_ACTOR if is_user_project(project) else actor)
         log.add("erase", subject=fact_id, project=project)
         log.end()
     state = log.flush(tx)

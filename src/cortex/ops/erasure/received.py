@@ -39,7 +39,8 @@ async def erase_move_sources(ctx: Context, fact_ids: Sequence[str]) -> list[str]
     """
     marking = commands.MoveSourcesMarked(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids))
     await ctx.journal.commit(marking)
-    await remove_versions(ctx, fact_ids, ())
+    await commands.prepare(ctx, fact_ids)
+    await commands.erase_singly(ctx, fact_ids)
     outcome = await scrub_erased(ctx)
     await places.tell_peers(ctx, outcome)
     if outcome.hub_refusal is not None:
@@ -55,18 +56,10 @@ async def remove_synced_quotes(ctx: Context) -> None:
     await places.apply(Erasure(Stores(ctx.settings, LocalStore(ctx), LocalStore(private)), forgotten_lessons=forgotten))
 
 
-async def remove_versions(ctx: Context, erased: Sequence[str], ended: Sequence[str]) -> int:
-    """Erase some versions of a forgotten statement and end others. Return the number erased."""
-    await commands.end_versions(ctx, ended)
-    if erased:
-        await commands.prepare(ctx, erased)
-    return len(await commands.erase_singly(ctx, erased))
-
-
 async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:
     """Apply a peer's erasures and retractions to the rest of their histories. Return the number of facts erased.
 
-    An older device knows no histories, and another device may have imported an edit before it heard of the erasure.
+    Another device may have imported an edit before it heard of the erasure.
     A device leaves this to its hub, since its API key may not allow the change.
     """
     if not fact_ids or stat_or_none(ctx.settings.hub_file) is not None:
@@ -142,12 +135,8 @@ async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:
     from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision  # `forget` does not need it
 
     current: set[str] = set()
-    try:
-        for start in range(0, len(fact_ids), LOOKUPS_MAX):
-            revisions = [ToldRevision(id=fact_id) for fact_id in fact_ids[start : start + LOOKUPS_MAX]]
-            result = await ask(LookUpToldFacts(revisions=revisions))
-            current.update(fact.id for fact in result.facts if fact and fact.state in ("current", "revised"))
-    except CortexError as error:
-        if error.reason != "unsupported_operation":  # an older server is asked about each fact instead
-            raise
+    for start in range(0, len(fact_ids), LOOKUPS_MAX):
+        revisions = [ToldRevision(id=fact_id) for fact_id in fact_ids[start : start + LOOKUPS_MAX]]
+        result = await ask(LookUpToldFacts(revisions=revisions))
+        current.update(fact.id for fact in result.facts if fact and fact.state in ("current", "revised"))
     return current

@@ -27,7 +27,6 @@ from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import find_original_id, list_unread_ids, map_learned, omit_kept
 from cortex.memory.messages import queries, rules
 from cortex.memory.model import Unscrubbed
-from cortex.memory.state_records import HUB_INFO
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, scrub
@@ -201,17 +200,6 @@ async def _erase_messages(ctx: Context, request: ForgetMessages) -> ForgottenFac
     if ids := await selection.select_ids(ctx, erasure):
         await selection.check_bulk_removal(ctx, confirmed=True)
         await ctx.database.read(lambda tx: require_own_text(tx, ctx.caller.grant.erases_only_for, ids))
-        hub = await ctx.database.read(HUB_INFO.read)
-        if ctx.settings.has_hub_file and not (hub and hub.keeps_learned):
-            raise Unavailable(
-                "the hub's version of Cortex would erase the learned facts",
-                "upgrade the hub and any other members of its cluster, then sync",
-            )
-        if not ctx.settings.has_hub_file and (members := ctx.sync.list_doubtful_keepers()):
-            raise Unavailable(
-                f"an older or unreachable member may erase the learned facts: {', '.join(members)}",
-                "upgrade or start it, then try again",
-            )
         records = await ctx.database.read(partial(_build_keep_records, ctx=ctx, ids=ids))
         await ctx.journal.commit(LearnedFactsKept(actor=ctx.caller.actor, at=ctx.now(), message_ids=tuple(ids)))
         for start in range(0, len(records), commands.ERASE_BATCH_FACTS):

@@ -326,22 +326,10 @@ def _warn_of_includes(tx: Tx, ctx: Context, effects: list[PolicyEffect]) -> list
 
 def _warn_of_devices(tx: Tx, ctx: Context) -> list[str]:
     names = [device.name for device in devices.list_states(tx, ctx.now()) if device.key_valid]
-    older = [name for name in names if not devices.read_record(tx, name).hides_proposals]
-
-    def describe(names: list[str]) -> str:
-        return ", ".join(names) if ctx.caller.grant.has_all_projects else format_count(len(names), "device")
-
-    warnings = []
-    if names:
-        warnings.append(
-            f"devices can only read reviewed projects, and need `cortex connect` to write: {describe(names)}"
-        )
-    if older:
-        warnings.append(
-            "devices that last synced with an older Cortex brief their agents with proposals, and the hub holds back"
-            f" their sync once they write to a reviewed project; upgrade them: {describe(older)}"
-        )
-    return warnings
+    if not names:
+        return []
+    shown = ", ".join(names) if ctx.caller.grant.has_all_projects else format_count(len(names), "device")
+    return [f"devices can only read reviewed projects, and need `cortex connect` to write: {shown}"]
 
 
 def _count_facts(tx: Tx, project: str, admit: Admit, now: str) -> PolicyEffect:

@@ -35,7 +35,7 @@ from cortex.ops.node.backup_status import advise_on_backups, read_backup_status
 from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.node_state import code_files
 from cortex.ops.node_state.api_key_expiry import diagnose_expiry
-from cortex.ops.node_state.devices import diagnose_devices, diagnose_unseen_erasures
+from cortex.ops.node_state.devices import diagnose_devices
 from cortex.ops.node_state.offline_access import diagnose_offline_access
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.ops.subscriptions.listing import list_states
@@ -136,8 +136,6 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
         checks.append(Check(name="hub", ok=not hint, found=finding, hint=hint))
     if devices := await ctx.database.read(lambda tx: diagnose_devices(tx, ctx.now())):
         checks.append(Check(name="devices", ok=not devices[1], found=devices[0], hint=devices[1]))
-    if unseen := await ctx.database.read(lambda tx: diagnose_unseen_erasures(tx, ctx.now())):
-        checks.append(Check(name="forgetting on devices", ok=True, found=unseen[0], hint=unseen[1], warning=True))
     if (backup := read_backup_status(ctx.settings)) is not None:
         hint = advise_on_backups(ctx.settings, backup)
         checks.append(Check(name="backup", ok=not hint, found=backup.describe(), hint=hint))

@@ -20,12 +20,7 @@ VALID = "revoked_at IS NULL AND (expires_at IS NULL OR expires_at > ?)"
 
 
 class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A row of `api_key`. It omits the time of last use, which each node tracks separately.
-
-    `expires_at` is omitted unless set, so a member too old to enforce expiry can still read keys that never expire. At
-    an expiring key, that member stops with UPGRADE_NEEDED instead of accepting the key forever. The same holds
-    for read-only projects and a changed scope.
-    """
+    """A row of `api_key`. It omits the time of last use, which each node tracks separately."""
 
     id: str
     name: str
@@ -41,16 +36,6 @@ class ApiKeyRecord(Struct, frozen=True, forbid_unknown_fields=True, omit_default
     read_projects: str | None = None
     read_changes: int = 0
     scope_changes: int = 0
-
-    @property
-    def uses_read_projects(self) -> bool:
-        """Whether the key is in use, and a member that does not know read-only projects could not apply its record."""
-        return self.revoked_at is None and (self.read_projects is not None or self.read_changes > 0)
-
-    @property
-    def has_changed_scope(self) -> bool:
-        """Whether the key is in use, and a member that cannot change a scope could not apply its record."""
-        return self.revoked_at is None and self.scope_changes > 0
 
 
 _FIELDS = ApiKeyRecord.__struct_fields__
@@ -91,7 +76,7 @@ def read_records(tx: Tx, id_or_name: str | None = None) -> tuple[ApiKeyRecord, .
     """Read all keys, or those with this id or name, oldest first. A grant is not found by its holder's name."""
     condition = "?1 IS NULL" if id_or_name is None else f"id = ?1 OR name = ?1 AND {IS_API_KEY}"
     stored = {row[1] for row in tx.execute("PRAGMA table_info(api_key)")}
-    columns = ", ".join(name for name in _FIELDS if name in stored)  # an older member's snapshot lacks the last ones
+    columns = ", ".join(name for name in _FIELDS if name in stored)  # a database that a restore replaces may be old
     rows: Any = tx.execute(f"SELECT {columns} FROM api_key WHERE {condition} ORDER BY id", (id_or_name,))
     return tuple(ApiKeyRecord(*row) for row in rows)
 

@@ -6,7 +6,6 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta
 
-from cortex.base import times
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange import heads
@@ -14,8 +13,6 @@ from cortex.ledger.exchange.messages import LogRange
 from cortex.memory.state_records import DEVICES, DeviceRecord, SkippableEntry
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import IS_API_KEY
-
-UNSEEN_ERASURE_DAYS = 30
 
 
 class DeviceState(Result, frozen=True, kw_only=True):
@@ -82,18 +79,3 @@ def diagnose_devices(tx: Tx, now: str) -> tuple[str, str] | None:
     if held_back := [state for state in states if state.refusals and state.key_valid]:
         return ". ".join(map(describe_device, held_back)), "`cortex hub status` lists all devices"
     return (f"{len(states)} known, none held back", "") if states else None
-
-
-def diagnose_unseen_erasures(tx: Tx, now: str) -> tuple[str, str] | None:
-    """Return a finding and a hint if the hub could not complete a recent `forget` of an older device."""
-    since = times.add_seconds(now, seconds=-UNSEEN_ERASURE_DAYS * 86_400)
-    places = [
-        f"{state.name} in {project!r} on {at[:10]}"
-        for state in list_states(tx, now)
-        for project, at in read_record(tx, state.name).unseen_erasures.items()
-        if at > since
-    ]
-    if not places:
-        return None
-    finding = f"an older Cortex forgot imported text, and its earlier versions may remain: {', '.join(places)}"
-    return finding, "upgrade the device; its owner should then search for the text, and forget what is left"

@@ -6,14 +6,12 @@ from contextlib import suppress
 from msgspec import structs
 
 from cortex.base import times
+from cortex.base.protocol import PROTOCOL, make_mismatch_error
 from cortex.base.system import machine
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.ledger import chain
 from cortex.ledger.exchange import heads
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory.erasure.erasure import is_forgotten
-from cortex.memory.facts import file_parts
 from cortex.memory.replication import digests
 from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
 from cortex.ops.context import Context
@@ -38,6 +36,9 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     started = time.monotonic()
     peer = message.node
     node, key_name = await ctx.database.read(lambda tx: _read_names(tx, ctx))
+    if message.v != PROTOCOL:
+        own, sender = (node, peer) if member else ("the hub", "this device")
+        raise make_mismatch_error(own, sender, message.v)
     if not member:
         key_rules.check_key(ctx.caller.grant)
         peer = f"{peer} ({key_name})"
@@ -73,24 +74,6 @@ def _read_names(tx: Tx, ctx: Context) -> tuple[str, str]:
     return str(query_value(tx, "SELECT node FROM member") or machine.get_machine_name()), str(key_name or "owner")
 
 
-def _find_unseen_erasures(tx: Tx, message: SyncMessage) -> set[str]:
-    """Return the projects in which an older device forgot an imported fact before sending it.
-
-    Without the fact's text or key, the hub cannot find its earlier versions.
-    """
-    projects: set[str] = set()
-    if message.erases_histories:
-        return projects
-    for part in message.logs:
-        log = chain.find_log(tx, part.origin)
-        for place, leaf in enumerate(part.leaves):
-            if log is None or place not in part.gone or leaf.kind != "fact" or leaf.project in projects:
-                continue
-            if is_forgotten(tx, str(leaf.subject)) and file_parts.is_bulk_entry(tx, log.id, part.start + place):
-                projects.add(str(leaf.project))
-    return projects
-
-
 async def _record_sync(
     ctx: Context, name: str, message: SyncMessage, reply: SyncMessage, refusals: dict[str, Refusal]
 ) -> None:
@@ -108,9 +91,7 @@ async def _record_sync(
             for origin, refusal in old.refusals.items()
             if origin not in offered and sizes.get(origin, 0) > hub_sizes.get(origin, 0)
         }
-        unseen = old.unseen_erasures | dict.fromkeys(_find_unseen_erasures(tx, message), now)
-        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals, unseen_erasures=unseen)
-        new = structs.replace(new, hides_proposals=message.hides_proposals)
+        new = structs.replace(old, sizes=sizes, refusals=waiting | refusals)
         is_recent = times.add_seconds(now, seconds=-IDLE_WRITE_SECONDS) < (old.synced_at or "") <= now
         return None if new == old and is_recent else structs.replace(new, node=message.node, synced_at=now)
 

@@ -10,16 +10,13 @@ import msgspec
 from cortex.base import limits, metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
-from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable
 from cortex.ledger.exchange import heads, messages
 from cortex.ledger.exchange.foreign_log import CheckedRange
 from cortex.ledger.exchange.heads import Comparison
 from cortex.ledger.exchange.messages import LogRange, SyncMessage
-from cortex.memory.erasure.erasure import list_unscrubbed, select_with_original_erasure
-from cortex.memory.learned.messages import list_learned_ids
-from cortex.memory.messages.queries import list_kept_ids
+from cortex.memory.erasure.erasure import list_unscrubbed
 from cortex.memory.replication import erasures, intake, outgoing, reasons, validation
 from cortex.ops.context import Context
 from cortex.ops.erasure import received
@@ -48,10 +45,7 @@ async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessag
                 f"the body is not a valid sync message ({error})", "see docs/reference/stored-formats.md"
             ) from None
 
-    message = decode() if len(body) < INLINE_BYTES else await asyncio.to_thread(decode)
-    if message.v != messages.VERSION:
-        raise Invalid(f"the sync message has version {message.v}, not {messages.VERSION}", "upgrade the older node")
-    return message
+    return decode() if len(body) < INLINE_BYTES else await asyncio.to_thread(decode)
 
 
 async def encode_message(message: SyncMessage) -> bytes:
@@ -73,7 +67,6 @@ class ExchangeSide:
     def __init__(self, ctx: Context, node: str, peer: str, *, member: bool, is_hub: bool = False) -> None:
         # A hub that has a hub leaves the follow-ups to it.
         self._follows_up = is_hub and stat_or_none(ctx.settings.hub_file) is None
-        self._is_hub = is_hub
         # Only a device's messages are requests that may pass a proxy.
         self._send_bytes = messages.SEND_BYTES if member or is_hub else limits.UPLOAD_BATCH_BYTES
         self._ctx = ctx
@@ -82,8 +75,6 @@ class ExchangeSide:
         self._missing = ctx.sync.missing_reasons.setdefault(peer, reasons.MissingReasons()) if member else None
         # The actor of entries that the exchange itself writes.
         self.actor = ctx.caller.actor
-        # Whether this side is a device whose API key is bound to that actor.
-        self.is_bound = False
         self._api_key = None if member else ctx.caller.grant.key
         self.result = RoundResult()
         # Origins that this side did not accept, with the cause.
@@ -116,11 +107,9 @@ class ExchangeSide:
         await self._record_forks([*forks, *message.forks, *lag.forks], lag.healed)
         if has_orphans:
             at = self._ctx.now()
-            # An older hub accepts no other actor from a bound API key.
-            prefers_actor = self.is_bound and not message.keeps_learned
             self.adopted += await database.write(
                 lambda tx: erasures.adopt_orphans(
-                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key, prefers_actor=prefers_actor
+                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key
                 )
             )
             lag = (await database.read(inspect))[0]
@@ -139,26 +128,15 @@ class ExchangeSide:
             await ctx.database.write(lambda tx: outgoing.seal_own_log(tx, ctx.node_key, at=at, actor=self.actor))
 
         def read(tx: Tx) -> SyncMessage:
-            # An older device would adopt a user's orphan with an ordinary entry, which extends to the learned facts.
-            # These logs wait until the device has sent its own entries, because the hub then adopts the orphans.
-            held = erasures.list_origins_of_user_orphans(tx) if self._is_hub else []
-            unheld = {origin: start for origin, start in starts.items() if origin not in held}
-            ranges = outgoing.read_ranges(tx, unheld, bytes_max=self._send_bytes)
-            # A device of any version leaves the learned facts to its hub.
-            if theirs is not None and not theirs.keeps_learned and not self._is_hub:
-                _protect_kept_facts(tx, ranges, self._peer)
             return SyncMessage(
                 node=self._node,
                 at=at,
                 have=heads.read_heads(tx),
-                logs=ranges,
+                logs=outgoing.read_ranges(tx, starts, bytes_max=self._send_bytes),
                 reasons=self._missing.take_next_ids(tx) if self._missing else [],
                 reason_texts=reasons.read_reasons(tx, theirs.reasons) if self._missing and theirs else {},
                 forks=self.result.forked,
                 refused=self.refused,
-                erases_histories=True,
-                keeps_learned=True,
-                hides_proposals=True,
             )
 
         return await ctx.database.read(read)
@@ -186,9 +164,6 @@ class ExchangeSide:
         rest, invalid = await asyncio.to_thread(validation.check_ranges, ranges)
         self.refuse(invalid)
         versions: set[str] = set()
-        if self._follows_up:
-            for checked in rest:
-                await follow_ups.record_unlinked(ctx, self._peer, checked.sent)
         valid = [checked.sent for checked in rest]
         watched = await ctx.database.read(partial(late_writes.watch_names, settings=ctx.settings, ranges=valid))
         while rest:
@@ -243,24 +218,6 @@ class ExchangeSide:
         at = ctx.now()
         for origin in await ctx.database.write(lambda tx: heads.record_forks(tx, self._peer, new, healed, at)):
             ctx.alerts.report_findings("sync", "transactions", origin, ["SPLIT_VIEW"])
-
-
-def _protect_kept_facts(tx: Tx, ranges: list[LogRange], peer: str) -> None:
-    """Refuse to send the erasures of a user who has kept facts. An older peer would erase those on all machines."""
-    projects = {
-        str(leaf.subject): str(leaf.project)
-        for part in ranges
-        for place, leaf in enumerate(part.leaves)
-        if (leaf.kind == "erase" or place in part.gone) and is_user_project(str(leaf.project))
-    }
-    # Until the original `erase` entry is here, the flags of a message's learned facts may still be on their way.
-    undecided = projects.keys() - select_with_original_erasure(tx, projects)
-    has_kept = any(list_kept_ids(tx, project, None, None) for project in set(projects.values()))
-    if has_kept or list_learned_ids(tx, undecided):
-        raise Conflict(
-            f"cannot sync with {peer}: its version of Cortex would erase the facts that `keep_learned` has kept",
-            f"upgrade {peer}",
-        )
 
 
 async def _scrub_received(ctx: Context) -> None:

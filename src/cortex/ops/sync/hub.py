@@ -33,6 +33,7 @@ from cortex.ops.private import earlier_prompts, enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
+from cortex.server.headers import build_project_header
 from cortex.settings.connections import refuse_replication
 from cortex.votes import log as votes_log
 
@@ -216,7 +217,7 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
         kind=http_post.JSON,
         max_bytes=INFO_BYTES_MAX,
         seconds=PROBE_SECONDS,
-        headers={"Authorization": f"Bearer {address.key}"},
+        headers={"Authorization": f"Bearer {address.key}"} | build_project_header(),
         trust=None if address.ca is None else ssl.create_default_context(cadata=address.ca),
     )
     if isinstance(reply, http_post.HttpFailure):
@@ -238,7 +239,10 @@ def _fetch_hub_info(address: HubAddress) -> HubInfo | Unavailable:
         message = f"{address.url} is not a Cortex hub (status {reply.status})"
         if responses.decode_problem(reply.body) is None:
             raise Invalid(f"{message}, or a proxy has answered", "check the URL, and the proxy's rules") from None
-        raise Invalid(message, "check the URL, or upgrade Cortex there") from None
+        refusal = responses.decode_error(reply.status, reply.body, HUB)
+        if refusal.reason == "protocol_mismatch":
+            raise refusal from None
+        raise Invalid(message, "check the URL") from None
 
 
 def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo | None) -> list[str]:
@@ -498,7 +502,6 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             taken=[] if is_unlimited else sorted(ctx.caller.grant.taken),
             expires_at=ctx.caller.grant.expires_at,
             refuses_personal=ctx.settings.store_personal == "refuse" and not is_unlimited,
-            keeps_learned=not ctx.sync.list_doubtful_keepers(),
             policy=[HubRule(rule.pattern, rule.admit, rule.set_at) for rule in policy.list_rules(tx)],
             includes=includes.list_known(tx),
         )
@@ -507,7 +510,6 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
             return info
         return structs.replace(
             info,
-            keeps_learned=upstream.keeps_learned,
             route=[own, *upstream.route],
             votes_log=upstream.votes_log,
             votes_head=upstream.votes_head,

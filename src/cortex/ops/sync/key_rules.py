@@ -132,7 +132,7 @@ def _find_reviewed(tx: Tx, ctx: Context, part: LogRange) -> Iterator[tuple[int, 
 
 
 def _find_changed_copies(tx: Tx, ctx: Context, part: LogRange) -> Iterator[tuple[int, str]]:
-    """Find the changes to subscribed projects, which an older device does not refuse itself.
+    """Find the changes to subscribed projects. Only the hub's own subscriptions may write to them.
 
     The device's own ended subscriptions have left entries too, but no text, and none about the hub's facts.
     """
