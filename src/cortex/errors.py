@@ -9,12 +9,15 @@ from typing import ClassVar, Literal
 
 Reason = Literal[
     "forgotten",
+    "history_rewritten",
     "no_embedder",
     "other_mount",
     "outage",
     "overloaded",
     "protocol_mismatch",
     "proxy_limit",
+    "rollback",
+    "split_view",
     "unknown_fact",
     "unsupported_operation",
     "unreadable_database",
@@ -40,6 +43,11 @@ class CortexError(Exception):
         self.hint = hint
         self.retry_after_ms = retry_after_ms
         self.reason = reason
+
+    @property
+    def is_outage(self) -> bool:
+        """True if the server cannot be used for now, so that a caller may fall back on this machine."""
+        return self.reason in {"outage", "protocol_mismatch"}
 
     def __str__(self) -> str:
         return f"{self.message}; {self.hint}" if self.hint else self.message

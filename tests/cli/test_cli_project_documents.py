@@ -28,7 +28,6 @@ from cortex.settings.connections import bind_settings
 from earlier_releases import return_to_schema_19, use_release
 from hook_timeouts import PATIENT_CORTEX
 from label_texts import POSSIBLY_OUTDATED
-from nodes import run_server
 from sampling import sample_product
 
 SHOP = "acme/shop"
@@ -754,7 +753,10 @@ def run_earlier(mate: Teammate, *words: str) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_documents_that_the_last_release_follows_need_no_new_import(company: Company) -> None:
+def test_documents_that_the_last_release_follows_need_no_new_import(
+    company: Company, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cortex.server.rest.app.check_protocol", lambda _: None)  # lets that release write the data
     ana = company.join("ana")
     readme = "# Shop\n\nIt sells hats.\n\n## Decisions\n\nPrices are in {}.\n"
     write(ana, readme.format("euros"), "README.md")
@@ -769,27 +771,12 @@ def test_documents_that_the_last_release_follows_need_no_new_import(company: Com
     publish(ben, NEW)
     read(ben)
     assert company.list_texts() == ["Prices are in cents.", "Use Node 22.", "Use spaces."]
-    run_earlier(ben, "document", "list")
 
     ana.pull()
     read(ana)  # after the upgrade, her clone tells the project about the folder
     publish(ben, "Use types.\n", "docs/c.md")
     read(ben)
     assert {"Use hooks.", "Use types."} <= set(company.list_texts())
-
-
-def test_server_of_the_last_release_still_gets_followed_files(tmp_path: Path) -> None:
-    team = Team(tmp_path)
-    with run_server(tmp_path, fresh=True, **use_release("2f9b56ae")) as node:
-        ana = team.join("ana", follow=False, CORTEX_URL=node.url, CORTEX_KEY=node.key)
-        publish(ana, OLD)
-        ana.run(*DISCOVER)
-        publish(ana, NEW)
-        assert "Node 22" in brief(ana, "first")
-        assert shorten(ana.list_texts()) == NEW_TEXTS
-        assert "does not support" in ana.run(*REFRESH, code=3)
-        ana.run("document", "end", "AGENTS.md")
-        assert ana.list_texts() == []
 
 
 def test_clones_come_to_rest_although_a_section_keeps_failing(company: Company, ana: Teammate, ben: Teammate) -> None:

@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import sys
 from contextlib import ExitStack, contextmanager
 
 import httpx2
@@ -10,10 +9,9 @@ import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.cluster.sync.sites import Site
-from tests.earlier_releases import use_release
 from tests.mcp.client import START as START_SERVER
 from tests.mcp.client import Client as Agent
-from tests.mcp.client import ToolError, environment, start_process
+from tests.mcp.client import ToolError, start_process
 
 import cortex
 import forked
@@ -489,29 +487,3 @@ def test_update_and_edit_of_an_unshared_fact_are_still_offered(laptop, agent):
     assert item["facts"][0]["fact"]["content"] == INVOICES
     assert list_unshared(laptop) == []
     assert laptop.acme.texts() == []
-
-
-_RELEASED_PROGRAM = f"""
-import json, sys, cortex
-url, ben_key, cy_key = sys.argv[1:]
-with cortex.open(url, key=ben_key, project={SHOP!r}) as ben, cortex.open(url, key=cy_key, project={SHOP!r}) as cy:
-    ben.store({SKIPPING!r}, type="preference")
-    ben.for_user("ana").store("Likes window seats", type="preference")
-    reads = [
-        ben.recall().facts, cy.recall().facts, cy.hook_facts().facts, [hit.fact for hit in cy.search("frontend")],
-        cy.list_facts(), cy.for_user("ana").recall().facts, cy.review().items[0].facts,
-    ]
-    print(json.dumps([len(list(facts)) for facts in reads]))
-"""
-
-
-def test_released_program_finds_preferences_but_is_briefed_only_with_its_own(laptop, tmp_path):
-    keys = [laptop.acme.make_key(name=name) for name in ("ben", "cy")]
-    command = [sys.executable, "-c", _RELEASED_PROGRAM, laptop.acme.url, *keys]
-
-    done = subprocess.run(
-        command, env=environment(tmp_path, **use_release("2f9b56ae")), capture_output=True, check=False
-    )
-
-    assert done.returncode == 0, done.stderr.decode()
-    assert json.loads(done.stdout) == [1, 0, 0, 1, 1, 1, 1]

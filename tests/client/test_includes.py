@@ -1,10 +1,6 @@
 """Projects that include another, through a server and in a connected clone."""
 
-import json
-import os
 import shlex
-import subprocess
-import sys
 from contextlib import ExitStack
 
 import httpx2
@@ -13,14 +9,12 @@ from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.client.test_audience import start_agent
 from tests.cluster.sync.sites import Site, wait_for
-from tests.earlier_releases import use_release
 
 import cortex
 from cortex import requests as r
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.memory.gate import includes
 from cortex.server.headers import FOR_MODEL
-from hook_timeouts import PATIENT_CORTEX
 
 HANDBOOK = "corp/handbook"
 LABEL = f"included from {HANDBOOK}"
@@ -455,23 +449,3 @@ def test_agent_gets_included_facts_and_their_corrections(laptop):
         assert LABEL in agent.text("cortex_recall", {"query": PROMPT, "limit": 3})
         laptop.acme.call(r.RetractFact(id=rule.id))
         wait_for(lambda: f"[{rule.id[-8:]}] was retracted" in agent.text("cortex_search", {"query": "office"}))
-
-
-@pytest.mark.system
-def test_last_release_gets_included_facts_from_the_server(server, tmp_path):
-    include(server)
-    (tmp_path / "home").mkdir(exist_ok=True)
-    variables = {"CORTEX_URL": server.url, "CORTEX_KEY": server.make_key(), "CORTEX_PROJECT": SHOP}
-
-    def run(*words, **event):
-        environment = os.environ | variables | use_release("2f9b56ae") | {"CORTEX_RESIDENT": "off"}
-        sent = json.dumps({"cwd": str(tmp_path), "transcript_path": "", **event})
-        command = [*(PATIENT_CORTEX if event else (sys.executable, "-m", "cortex")), *words]
-        return subprocess.run(command, input=sent, env=environment, capture_output=True, text=True, check=True).stdout
-
-    run("private", "enable")
-    replies = [run("recall"), run("recall", PROMPT), run("search", PROMPT)]
-    replies.append(run("hook", "codex", "SessionStart", session_id="1"))
-    replies.append(run("hook", "codex", "UserPromptSubmit", session_id="2", prompt=PROMPT))
-
-    assert [RULE in reply and HANDBOOK in reply for reply in replies] == [True] * 5

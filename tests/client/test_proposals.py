@@ -59,7 +59,7 @@ def test_accepted_proposal_reaches_everyone_and_keeps_its_author(team):
     assert (shown.actor, shown.key, shown.meta, shown.caveats) == ("ben", "refunds", None, [])
     assert shown.admission.startswith("Admitted by the maintainer with the API key ana")
     assert list_admitters(team, stored.id) == ["maintainer:key:ana"]
-    assert team.ana.review().count_pending() == 0
+    assert team.ana.review().pending == 0
 
 
 @pytest.mark.parametrize(
@@ -364,18 +364,18 @@ def test_later_rule_names_the_publisher_that_it_drops(team):
 @pytest.mark.parametrize("key", [None, "indent"])
 def test_pinning_ones_proposed_preference_makes_it_wait(team, key):
     stored = team.ben.store(NEW, type="preference", key=key)
-    assert team.ana.review().count_pending() == 0
+    assert team.ana.review().pending == 0
     with pytest.raises(Conflict):
         team.cy.pin(stored.id)
 
     assert not team.ben.pin(stored.id).pinned
 
     assert team.ben.store(NEW, type="preference", key=key).id == stored.id
-    assert team.ana.review().count_pending() == 1
+    assert team.ana.review().pending == 1
     assert "needs a pin" in team.cy.show(stored.id).admission
     assert list_briefed(team.cy) == {RULE}
     team.ben.unpin(stored.id)
-    assert team.ana.review().count_pending() == 0
+    assert team.ana.review().pending == 0
 
 
 @pytest.mark.parametrize("action", ["accept", "pin"])

@@ -32,6 +32,7 @@ from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.votes.ballots import CastVote
 from cortex.ops.votes.vote_checker import NewVote
+from cortex.server.problems import encode_problem
 from cortex.settings import Settings, load
 from cortex.votes.receipts import receipt_file
 from nodes import Node, run_server
@@ -153,7 +154,7 @@ def test_wrong_url_path_is_unavailable(home: Path, node: Node) -> None:
 
 
 def test_operation_unknown_to_the_server_is_unavailable(home: Path) -> None:
-    problem = b'{"kind": "not_found", "detail": "there is no GET /v1/status"}'
+    problem = encode_problem(cortex.NotFound("there is no such route", reason="unsupported_operation"))
 
     with (
         serve_responses((404, {}, problem)) as (url, _),
@@ -230,7 +231,7 @@ def test_only_safe_requests_are_retried_after_a_disconnect(home: Path) -> None:
 
 @pytest.mark.parametrize("sent", [ReadStatus(), StoreFact(content="once"), CastVote(id="0" * 8, vote=1)])
 def test_reads_stores_and_votes_are_retried_during_a_failover(home: Path, sent: Request[Any]) -> None:
-    final = 404, {}, b'{"kind": "not_found", "detail": "the last response"}'
+    final = 404, {}, encode_problem(cortex.NotFound("the last response"))
 
     with (
         serve_responses(BAD_GATEWAY, BUSY, final) as (url, asked),
@@ -270,7 +271,7 @@ def test_other_writes_are_not_resent_through_a_balancer(headers: dict[str, str],
 
 
 OVERLOADED = 503, {}, b'{"kind": "unavailable", "detail": "busy", "retry_after_ms": 1, "reason": "overloaded"}'
-NOT_FOUND = 404, {}, b'{"kind": "not_found", "detail": "no such fact"}'
+NOT_FOUND = 404, {}, encode_problem(cortex.NotFound("no such fact"))
 
 
 @pytest.mark.parametrize("sent", [ReviseFact(id="4f3a9c2e", content="new"), CreateKey(name="once")])

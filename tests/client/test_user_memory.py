@@ -6,7 +6,6 @@ import json
 import random
 import re
 from pathlib import Path
-from urllib.parse import unquote
 
 import pytest
 from awkward_ids import AWKWARD_IDS
@@ -15,12 +14,9 @@ import cortex
 import forked
 from cortex.base import limits
 from cortex.client.api import SyncCortex
-from cortex.client.headers import build_project_header
 from cortex.client.user_memory import SyncUserMemory, UserMemory
 from cortex.memory.facts.fact_numbers import get_fact_number
 from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, SearchFacts, StoreFact
-from cortex.server.headers import PROJECT
-from cortex.settings.project_detection import check_name
 from hook_timeouts import PATIENT_CORTEX
 from nodes import Node
 from user_stores import has_projects
@@ -116,15 +112,6 @@ def test_a_view_never_widens_an_api_key(shared_node: Node, prefix: str) -> None:
         for attempt in (memory.for_user("ana", prefix).erase, memory.for_user("ana").export):
             with pytest.raises(cortex.Forbidden):
                 attempt()
-
-
-def test_a_server_that_does_not_know_views_is_refused(local: SyncCortex, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def read_header_as_older_server(_memory: object, project: str, _request: object) -> str:
-        return check_name(unquote(build_project_header(project)[PROJECT]))
-
-    monkeypatch.setattr(cortex.Cortex, "_call_in", read_header_as_older_server)
-    with pytest.raises(cortex.Unavailable, match="cannot keep users apart"):
-        local.for_user("ana").search("tea")
 
 
 def test_export_has_every_page_and_state(any_memory: SyncCortex, prefix: str, monkeypatch: pytest.MonkeyPatch) -> None:

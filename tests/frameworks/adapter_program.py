@@ -58,5 +58,4 @@ def read_data(memory: Any) -> dict[str, str]:
 if __name__ == "__main__":
     with cortex.open(sys.argv[1], embedder_kind="none") as database:
         write_data(database)
-        key = database.create_key(name="program", scopes=["write"]).secret
-        json.dump({"source": cortex.__file__, "key": key, "results": read_data(database)}, sys.stdout)
+        json.dump({"source": cortex.__file__, "results": read_data(database)}, sys.stdout)

@@ -15,8 +15,7 @@ from tests.votes.voting_team import VotingTeam
 
 import cortex
 from cortex.base import limits, token_count
-from cortex.errors import Invalid
-from cortex.integrations.hooks import recall_from_node, sessions
+from cortex.integrations.hooks import sessions
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
 from cortex.ops.facts.project_policy import SetProject
 
@@ -305,27 +304,6 @@ def test_outage_only_delays_the_notice(home: Home, team: Team, colleague: Any) -
     team.site.online = True
 
     assert HEADING not in during
-    assert "was retracted" in prompt(home)
-
-
-def test_older_server_is_asked_twice_only_once(home: Home, colleague: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    post = recall_from_node._post
-    sent = []
-
-    def post_to_older(settings: Any, local: Any, project: str, route: str, body: Any, kind: Any) -> Any:
-        sent.append(bool(body.received))
-        if body.received:
-            raise Invalid("unknown field `received`")
-        return kind(facts=post(settings, local, project, route, body, kind).facts)
-
-    colleague.retract(brief(home, colleague).id)
-    with monkeypatch.context() as patch:
-        patch.setattr(recall_from_node, "_post", post_to_older)
-        replies = [prompt(home, text) for text in (QUESTION, QUESTION, "ok")]
-    prompt(home, QUESTION)
-
-    assert replies == ["", "", ""]
-    assert sent == [True, False, False]
     assert "was retracted" in prompt(home)
 
 

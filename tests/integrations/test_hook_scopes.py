@@ -9,14 +9,11 @@ from io import BytesIO, TextIOWrapper
 from typing import Any
 from unittest import mock
 
-import msgspec
 import pytest
 from homes import Home
 
 from cortex.cli.main import main
-from cortex.client.older_briefings import apply_scopes
 from cortex.integrations.hooks import followed_files
-from cortex.memory.recall.briefings import Briefing
 from nodes import run_server
 
 WEB = "Run the unit tests with pnpm vitest."
@@ -303,17 +300,6 @@ def test_serena_and_relocated_notes_are_found(repo: Repository) -> None:
         "Claude Code's memory": True,
     }
     assert {fact["content"] for fact in repo.list_facts()} == {GENERAL, WEB}
-
-
-def test_an_older_servers_briefing_is_filtered_and_labelled(repo: Repository) -> None:
-    repo.discover(PACKAGES)
-    response = json.loads(repo.run("recall", "unit tests", "--json"))
-    response["facts"] = [fact | {"caveats": []} for fact in response["facts"]]
-
-    briefing = apply_scopes(msgspec.convert(response, Briefing), "web", "")
-
-    assert [fact.content for fact in briefing.facts] == [WEB]
-    assert "(only in web/)" in briefing.text
 
 
 def test_a_server_selects_by_its_clients_folder(repo: Repository) -> None:

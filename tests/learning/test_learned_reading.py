@@ -12,7 +12,7 @@ import pytest
 import cortex
 from cortex.cli.review.session import ReviewSession
 from cortex.client.client import Client
-from cortex.errors import Forbidden, Invalid
+from cortex.errors import Forbidden
 from cortex.memory.review import waiting
 from cortex.memory.state_records import FACT_ORIGINS, JUDGED_FACTS, FactOrigin, JudgedFact
 from cortex.requests import ListReview
@@ -377,26 +377,3 @@ def test_a_team_fact_is_protected_and_has_no_quote(learned_memory: LearnedMemory
     [file] = (learned_memory.home / ".cortex/team").glob("*.md")
     assert "starting" not in file.read_text(encoding="utf-8")
     assert learned_memory.brief() == [RULE]
-
-
-@pytest.mark.parametrize("learned_memory", ["client"], indirect=True)
-def test_an_older_server_gets_no_private_id_and_loses_no_fact(
-    learned_memory: LearnedMemory, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    old, new = map(learned_memory.memory.store, (OLD, NEW))
-    learned_memory.assess(old, "outdated", new)
-    learned_memory.repeat(learned_memory.learn(RULE))
-    learned_memory.memory.forget(learned_memory.learn("Releases wait for Monday").id)
-    call = Client.send_request
-    named = set()
-
-    async def refuse_named(client: Client, request: Any, **options: Any) -> Any:
-        if getattr(request, "named", None):
-            named.update(request.named)
-            raise Invalid("unknown field `named`", "leave it out")
-        return await call(client, request, **options)
-
-    monkeypatch.setattr(Client, "send_request", refuse_named)
-
-    assert set(learned_memory.brief()) == {OLD, NEW, RULE}
-    assert {new.id} == named

@@ -13,7 +13,7 @@ import cortex
 from cortex import settings
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Unavailable
 from cortex.mcp import corrections
 from cortex.memory.activity.events import make_fact_ref
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
@@ -231,17 +231,13 @@ def test_each_server_gets_one_request_with_only_its_ids(laptop, session):
         assert [fact for fact in facts if fact["id"] in laptop.read_sent(site)] == [own]
 
 
-@pytest.mark.parametrize(
-    ("error", "requests"),
-    [(Invalid("the request has no field 'received'"), 1), (Unavailable("away", reason="outage"), 3)],
-)
-def test_failed_check_is_repeated_unless_the_server_is_older(laptop, session, monkeypatch, error, requests):
+def test_failed_check_is_repeated(laptop, session, monkeypatch):
     fact = laptop.ask(SHOP, "store", OLD)
     sent = []
 
     async def refuse(_client, request, **_options):
         sent.append(request)
-        raise error
+        raise Unavailable("away", reason="outage")
 
     async def run():
         await session.receive(fact)
@@ -250,7 +246,7 @@ def test_failed_check_is_repeated_unless_the_server_is_older(laptop, session, mo
         return [await session.call() for _ in range(3)]
 
     assert asyncio.run(run()) == ["", "", ""]
-    assert len(sent) == requests
+    assert len(sent) == 3
 
 
 def test_slow_server_delays_no_result_and_its_late_text_is_not_quoted(laptop, session, monkeypatch):

@@ -11,7 +11,7 @@ QUICK_SEEDS = range(3)
 QUICK_STEPS = 50
 SOAK_ACTIONS = 5_000
 HONEST_SOAK_ACTIONS = 1_000
-HONEST_SERVERS = ["thread", "workers", "release", pytest.param("cluster", marks=needs_program("etcd"))]
+HONEST_SERVERS = ["thread", "workers", pytest.param("cluster", marks=needs_program("etcd"))]
 
 # Each script ends with two sessions in every clone, which then accepts the server's history and reads its review.
 SCRIPTS = {
@@ -69,10 +69,6 @@ SCRIPTS = {
     "several workers raise no alarm until their server is rolled back": """
         start(server='workers', uploads=1); take_snapshot(); store(); vote(at='bo'); start_session(); store(at='bo')
         start_session(); check_now(at='bo'); return_to_snapshot()
-    """,
-    "an earlier release raises no alarm, and is checked from its upgrade on": """
-        start(server='release', uploads=1); vote(); start_session(); start_session(); upgrade(); take_snapshot()
-        start_session(); start_session(); store(at='bo'); return_to_snapshot()
     """,
 }
 

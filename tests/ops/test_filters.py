@@ -18,8 +18,6 @@ from cortex import requests as r
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.client import http, responses
-from cortex.ops.facts.read import list_facts
 from cortex.ops.permissions import Permissions
 from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed
@@ -255,14 +253,6 @@ def test_a_query_string_takes_json(shared_node: Node) -> None:
     assert [hit["fact"]["content"] for hit in hits] == ["tea 2"]
     assert refused.status_code == 400
     assert "meta is not JSON" in refused.text
-
-
-def test_an_older_server_gets_no_empty_filter_and_is_named_as_the_fault() -> None:
-    refusal = {"kind": "invalid", "detail": "fact.list has no field 'meta'"}
-
-    assert http.to_http(list_facts, r.ListFacts(meta={})).fields == {}
-    assert http.to_http(list_facts, r.ListFacts(meta={"n": 1})).path == "/v1/facts"
-    assert "hub runs an older Cortex" in responses.decode_error(400, json.dumps(refusal).encode(), "hub").hint
 
 
 @pytest.fixture

@@ -93,8 +93,6 @@ def test_a_missing_fact_has_its_reason_from_any_server(home: Path, method: str, 
             getattr(memory, method)(erased if reason == "forgotten" else "0123abcd")
     problem = msgspec.json.decode(encode_problem(caught.value))
     reworded = problem | {"detail": "another wording"}
-    from_older_server = {name: value for name, value in problem.items() if name != "reason"}
 
     assert caught.value.reason == reason
     assert decode_error(404, msgspec.json.encode(reworded), "server").reason == reason
-    assert decode_error(404, msgspec.json.encode(from_older_server), "server").reason == reason

@@ -13,9 +13,7 @@ import pytest
 import cortex
 from cortex.client.client import Client
 from cortex.db.connect import connect_reader
-from cortex.errors import Invalid, Unavailable
 from cortex.ops.facts.write import NewFact
-from cortex.requests import ReadCandidates
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.retrieval.index import small_search
 from cortex.retrieval.index.vector_query import VectorFilter
@@ -86,19 +84,14 @@ def test_a_client_ranks_like_one_database(tmp_path: Path, own_node: Node) -> Non
             assert read_first_facts(shared, query) == read_first_facts(client, query)
 
 
-@pytest.mark.parametrize("is_older", [False, True])
 def test_a_client_merges_without_sending_private_text(
-    tmp_path: Path, own_node: Node, monkeypatch: pytest.MonkeyPatch, *, is_older: bool
+    tmp_path: Path, own_node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     send = Client.send_request
     sent = []
 
     async def record(client: Any, request: Any, **options: Any) -> Any:
         sent.append(repr(request))
-        if is_older and isinstance(request, ReadCandidates):
-            raise Unavailable("the server does not support memory.candidates", reason="unsupported_operation")
-        if is_older and getattr(request, "raw_scores", False):
-            raise Invalid("unknown field raw_scores")
         return await send(client, request, **options)
 
     monkeypatch.setattr(Client, "send_request", record)

@@ -17,7 +17,7 @@ from cortex import settings
 from cortex.app import open_app
 from cortex.client.client import Client
 from cortex.dispatch.idempotency import IdempotentRequests
-from cortex.errors import Conflict, Invalid
+from cortex.errors import Conflict
 from cortex.memory.checks import audit_rules
 from cortex.ops.facts import audit_samples, graph
 from cortex.ops.facts.write import ForgetFact, StoreFact, store
@@ -90,19 +90,6 @@ def test_a_private_third_changes_no_audit_finding(open_memory: Opener) -> None:
     shuffled = random.Random(7).sample(TEXTS, len(TEXTS))
     for third in range(3):
         assert audit_texts(open_memory, shuffled[third::3]) == expected
-
-
-@only_as_client
-def test_private_facts_are_compared_with_an_older_server(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
-    call = Client.send_request
-
-    async def refuse_sample(client: Client, request: Any, **options: Any) -> Any:
-        if getattr(request, "sample", False):
-            raise Invalid("unknown field `sample`")
-        return await call(client, request, **options)
-
-    monkeypatch.setattr(Client, "send_request", refuse_sample)
-    assert audit_texts(open_memory, []) == audit_texts(open_memory, TEXTS[5:9])
 
 
 def test_audit_pages_report_each_fact_once(open_memory: Opener, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,6 @@ from tests.repositories import Repository
 import cortex
 from cortex.base import limits
 from cortex.client.client import Client
-from cortex.errors import Invalid
 from cortex.integrations.hooks import background, command, gone_names
 from cortex.mcp.output.review import format_response
 from cortex.ops.facts.read import ListFacts
@@ -341,27 +340,6 @@ def test_id_of_a_former_private_fact_never_reaches_the_server(shop, own_node, ch
                 assert "no longer in the queue" in decide([item.id], "confirm").outcomes[0].summary
 
     assert fact.id[-8:] not in str(sent.call_args_list)
-
-
-def test_private_items_are_listed_with_an_older_server(shop, own_node, monkeypatch):
-    send = Client.send_request
-
-    async def reject_gone(client, request, **options):
-        if getattr(request, "gone", None):
-            raise Invalid("unknown field `gone`")
-        return await send(client, request, **options)
-
-    monkeypatch.setattr(Client, "send_request", reject_gone)
-    with cortex.open(own_node.url, key=own_node.key, project="older") as memory:
-        store(memory, "Only Ann may edit scripts/deploy.sh")
-        private = store(memory, private=True)
-        commit(shop, DELETION)
-
-        queue = memory.review(kinds=["stale"])
-
-        assert [item.facts[0].fact.id for item in queue.items] == [private.id]
-        assert queue.incomplete
-        assert memory.review_decide([queue.items[0].id], "confirm").ok
 
 
 def test_confirming_covers_only_what_is_gone_by_then(shop, memory):

@@ -2,8 +2,6 @@
 
 import asyncio
 import json
-import subprocess
-import sys
 from contextlib import ExitStack, closing
 
 import httpx2
@@ -11,14 +9,12 @@ import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.cluster.sync.sites import Site, wait_for
-from tests.earlier_releases import use_release
-from tests.mcp.client import environment
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 import cortex
 import forked
 from cortex.base import times
-from cortex.errors import Invalid, NotFound, Unavailable
+from cortex.errors import Invalid, NotFound
 from cortex.memory.activity import record as records
 from cortex.memory.activity import sent
 from cortex.memory.activity.events import FactRef, RecordedEvent
@@ -374,37 +370,3 @@ def test_server_does_not_learn_a_private_facts_id(laptop):
 
     assert [one["kind"] for one in reach["deliveries"]] == ["briefing"]
     assert fact["id"] not in laptop.read_sent(laptop.acme)
-
-
-def test_released_client_is_recorded(server, tmp_path):
-    fact = server.store(INVOICES)
-    program = "import sys, cortex; m = cortex.open(sys.argv[1], key=sys.argv[2], project='work')"
-    command = [
-        sys.executable,
-        "-c",
-        f"{program}; m.hook_facts(); m.activity()",
-        server.url,
-        server.make_key(name="ben"),
-    ]
-
-    subprocess.run(command, env=environment(tmp_path, **use_release("2f9b56ae")), check=True)
-
-    assert outline(server.call(ListActivity(fact=fact.id))) == [("ben", "briefing", 1)]
-
-
-def test_released_server_is_named_as_too_old(tmp_path):
-    with ExitStack() as stack:
-        variables = environment(tmp_path, **use_release("2f9b56ae"))
-        command = [sys.executable, "-m", "cortex"]
-        subprocess.run([*command, "init"], env=variables, check=True, capture_output=True)
-        creating = [*command, "key", "create", "--name", "ben", "--scopes", "write", "--json"]
-        key = json.loads(subprocess.check_output(creating, env=variables))["secret"]
-        serving = [*command, "serve", "--port", "0"]
-        process = stack.enter_context(subprocess.Popen(serving, env=variables, stdout=subprocess.PIPE, text=True))
-        stack.callback(process.terminate)
-        url = process.stdout.readline().strip()
-        memory = stack.enter_context(cortex.open(url, key=key, project="work", home=tmp_path / "ben"))
-
-        assert memory.activity().sessions == []
-        with pytest.raises(Unavailable, match="older Cortex"):
-            memory.activity(fact=memory.store(INVOICES).id)

@@ -321,8 +321,8 @@ def _read_environment_key(loaded: Loaded, url: str) -> str | None:
 
 async def _check_access(settings: Settings, connection: Connection) -> bool:
     """Warn of an unencrypted connection and of a read-only key. Return whether it may write anywhere."""
+    can_write = connection.scope != "read"
     async with checks.open_client(settings, connection, connection.projects[0]) as client:
-        can_write = await checks.can_write(client)
         read_only = [name for name in connection.projects if (await checks.read_rights(client, name)).is_read_only]
     if client.warning is not None:
         terminal.note([f"warning: {client.warning}"])

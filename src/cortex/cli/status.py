@@ -156,11 +156,10 @@ def _count_on_server(settings: Settings, sharing: ProjectSharing) -> CortexError
         sharing.problem = str(error)
         sharing.is_refused = isinstance(error, Forbidden)
         return error
-    if key is not None:
-        sharing.server_subscriptions = key.subscriptions
-        for index, shown in enumerate(sharing.connections):  # The role may have changed since `connect`.
-            if Connection(url=shown.url, key="", projects=shown.projects).binds(sharing.project):
-                sharing.connections[index] = structs.replace(shown, is_admin=key.scope == "admin")
+    sharing.server_subscriptions = key.subscriptions
+    for index, shown in enumerate(sharing.connections):  # The role may have changed since `connect`.
+        if Connection(url=shown.url, key="", projects=shown.projects).binds(sharing.project):
+            sharing.connections[index] = structs.replace(shown, is_admin=key.scope == "admin")
     return None
 
 
@@ -224,7 +223,7 @@ def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing
     if is_away:
         return structs.replace(status, review_waiting=0, review_pending=0)
     queue = call_operation(settings, ListReview(limit=1))
-    return structs.replace(status, review_waiting=queue.waiting, review_pending=queue.count_pending())
+    return structs.replace(status, review_waiting=queue.waiting, review_pending=queue.pending)
 
 
 def _check_history(bound: Settings, project: str, *, is_away: bool) -> ShownHistory:

@@ -7,7 +7,6 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.request_base import Run
 from cortex.base.system.machine import build_local_agent_name
-from cortex.errors import Invalid, Unavailable
 from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.gate.project_access import EVERYWHERE
@@ -24,7 +23,6 @@ from cortex.ops.activity.model import (
     LookUpToldFacts,
     ToldRevision,
 )
-from cortex.ops.client import older_errors
 from cortex.ops.facts.read import ShowFact
 from cortex.ops.node.database_file import Status
 from cortex.ops.permissions import EVERYTHING
@@ -39,7 +37,7 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     if request.fact:
         return await _merge_deliveries(record, joined, call, send, request)
     if request.unused:
-        return await _ask_for_reach(send, request)
+        return await send(request)
     is_named = request.session not in (None, sessions.LAST)
     # The server records a session under a different id. If the session is old, it is not among the latest ones.
     wide = ListActivity(client=request.client, limit=SESSIONS_MAX if is_named else request.limit, full=True)
@@ -55,16 +53,6 @@ async def merge_activity(settings: Settings, call: Run, send: Run, request: List
     return structs.replace(activity, more=request.session is None and (activity.more or on_node.more))
 
 
-async def _ask_for_reach(send: Run, request: ListActivity) -> Activity:
-    try:
-        return await send(request)
-    except Invalid as error:
-        if not older_errors.rejects_any_field(error):
-            raise
-        message = "the server runs an older Cortex, which does not record what it sends"
-        raise Unavailable(message, "upgrade and restart the server", reason="unsupported_operation") from None
-
-
 async def _merge_deliveries(
     record: ActivityRecord, joined: list[JoinedSession], call: Run, send: Run, request: ListActivity
 ) -> Activity:
@@ -78,7 +66,7 @@ async def _merge_deliveries(
     (told,) = (await call(LookUpToldFacts(revisions=[ToldRevision(id=fact_id)]))).facts
     if told is None or told.private:  # the server must not learn a private fact's id
         return local.to_activity()
-    remote = await _ask_for_reach(send, structs.replace(request, fact=fact_id))
+    remote = await send(structs.replace(request, fact=fact_id))
     assert remote.reach is not None, "the request names a fact"
     known = set() if local.gaps else {session.id for session in joined}
     others = [one for one in remote.reach.deliveries if not (one.is_own and one.session in known)]

@@ -48,7 +48,7 @@ from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
-from cortex.server.headers import HEADS
+from cortex.server.headers import HEADS, build_project_header
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
 from cortex.settings.connections import Connection, apply_connection, refuse_unbound
@@ -114,8 +114,6 @@ class Client:
         self._opening = asyncio.Lock()
         # The project for which the renames were last checked, and when.
         self._renames_checked = ("", 0.0)
-        # The user operations that the server lacks. The copies from `for_project` share this set.
-        self._unsupported: set[type[Struct]] = set()
         self._url = settings.url.rstrip("/")
         self._host = urlsplit(self._url).netloc
         # Headers that override those of the connection pool.
@@ -159,7 +157,7 @@ class Client:
             _project=project,
             _caller=replace(self._caller, project=project),
             has_own_state=False,
-            _headers=headers.build_project_header(project),
+            _headers=build_project_header(project),
         )
         return client
 
@@ -203,7 +201,7 @@ class Client:
         # Validate before sending, so that an invalid request is reported even if the server is down.
         checked = validate(operation, request)
         if operation.access.for_user:
-            return cast("R", await self._call_for_user(operation, checked))
+            return cast("R", await self.send_request(checked))
         caller = self._caller
         if self.has_own_state:
             caller, checked = await self._resolve_aliases(operation, checked, private)
@@ -216,21 +214,6 @@ class Client:
             return cast("R", await rename_project(backend, operation, checked))
         run = partial(_run_with_fallback, backend, operation, checked)
         return cast("R", await (run() if self._witness is None else self._witness.run_call(operation, checked, run)))
-
-    async def _call_for_user[R: Struct](self, operation: Operation, request: Request[R]) -> R:
-        """Send a user operation. If the server lacks it, run it here, which sends the general requests behind it."""
-        if operation.request not in self._unsupported:
-            try:
-                return await self.send_request(request)
-            except Unavailable as error:
-                if error.reason != "unsupported_operation":
-                    raise
-        project = request.choose_default_project(self._project)
-        if is_user_project(self._project):
-            self._caller.grant.confine_to(self._project).check_project(project)
-        self._unsupported.add(operation.request)
-        # A user operation uses only the method `call` of its context.
-        return cast("R", await operation.run(cast("Context", self.for_project(project)), request))
 
     async def _resolve_aliases[R: Struct](
         self, operation: Operation, request: Request[R], private: Context | None
@@ -266,8 +249,7 @@ class Client:
         if not (has_private or has_sources or project_aliases.load_server_aliases(self._settings)):
             return
         self._renames_checked = (project, time.monotonic())
-        # An older server does not list its renames. The request that follows reports any other fault.
-        with contextlib.suppress(CortexError):
+        with contextlib.suppress(CortexError):  # the request that follows reports the fault
             listed = (await self.send_request(ListProjects(renamed=True))).renames
             own = (private or await self.open_private()) if listed and has_private else None
             await renames.follow_server_renames(self._settings, own, listed)
@@ -380,8 +362,6 @@ class Client:
         is_balanced = any(cookie.name == retries.BALANCER_COOKIE for cookie in self._http.cookies.jar)
         try:
             if retries.is_safe_on_any_member(operation):
-                if operation.access.for_user and headers and is_balanced:
-                    send = retries.refuse_older_member(send)
                 return await retries.send_with_retries(send, retry_responses=not is_final)
             if headers and not is_balanced:
                 return await retries.send_with_retries(send, retry_responses=False)
@@ -484,7 +464,7 @@ async def _run_with_fallback[R: Struct](backend: ServerBackend, operation: Opera
     try:
         return await run_pipeline(backend, operation, request)
     except CortexError as error:
-        if error.reason != "outage" or reading.operation is not operation or is_following_suspended():
+        if not error.is_outage or reading.operation is not operation or is_following_suspended():
             raise
         from cortex.dispatch import outages  # a server is rarely away
 

@@ -4,10 +4,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
-from cortex.base.user_projects import is_user_project
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER, build_project_header
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
@@ -15,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def build_headers(settings: Settings, project: str, *, for_model: bool = False) -> dict[str, str]:
-    """Return headers with the client's version and project, plus its agent name and API key if they are set."""
+    """Return headers with the client's protocol and project, plus its agent name and API key if they are set."""
     values = {"user-agent": f"cortex/{__version__}"} | build_project_header(project)
     if settings.agent is not None:
         values[AGENT] = quote(settings.agent, safe="")
@@ -57,11 +56,6 @@ def _is_signed_in(settings: Settings) -> bool:
     from cortex.settings.connections import SignInId  # only a connected project needs it
 
     return isinstance(settings.key, SignInId)
-
-
-def build_project_header(project: str) -> dict[str, str]:
-    prefix = USER_VIEW_PREFIX if is_user_project(project) else ""
-    return {PROJECT: quote(prefix + project, safe="")}
 
 
 def build_folder_header(folder: Path | None) -> dict[str, str]:

@@ -24,7 +24,6 @@ from cortex.ingest.imports.import_request import FileImported, ImportFiles, Impo
 from cortex.ingest.imports.memory_access import run_import
 from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.memory.projects import private_record
-from cortex.ops.client import older_errors
 from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming
 
@@ -121,30 +120,11 @@ class _NodeTarget:
             request = structs.replace(self._request, paths=paths, format=group[0].format, name=None)
             if group[0].has_users:  # the other users' files may be in another batch
                 request = structs.replace(request, user_prefix=request.user_prefix or DEFAULT_PREFIX)
-            self.last_report = report = await self._send(request, group, byte_progress)
+            report = await self._ask(request, progress=byte_progress, uploads=group)
+            self.last_report = report
             reports += report.files
             file_progress(len(reports), len(sources), "files")
         return reports
-
-    async def _send(self, request: ImportFiles, group: list[SourceFile], progress: Progress) -> ImportReport:
-        report: ImportReport
-        try:
-            report = await self._ask(request, progress=progress, uploads=group)
-        except Invalid as error:  # An older server refuses scopes and git's dates. Any other fault happens again.
-            if request.scopes is not None and older_errors.rejects_name(error, "scopes"):
-                report = await self._send(structs.replace(request, scopes=None), group, progress)
-                for source, file in zip(group, report.files, strict=True):
-                    if source.name in request.scopes:
-                        file.notices.append("the server is too old to store the scope of this file: upgrade it")
-                return report
-            if request.format == "slack" and older_errors.rejects_format(error):
-                hint = "upgrade it, or pass --format json to import the messages without their names and dates"
-                raise Invalid("the server is too old to read Slack exports", hint) from None
-            if not any(source.blame for source in group):
-                raise
-            report = await self._send(request, [structs.replace(source, blame=()) for source in group], progress)
-            report.files[0].notices.append("the server is too old to store git's dates and authors: upgrade it")
-        return report
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
         if self._names is None:
@@ -156,10 +136,7 @@ class _NodeTarget:
 
     async def end_document(self, name: str) -> int:
         request = EndDocuments(names=[name], project=self._request.project, dry_run=self._request.dry_run)
-        try:
-            ended = await self._ask(structs.replace(request, missing=True, published=self._request.published))
-        except Invalid:  # an older server does not know these fields
-            ended = await self._ask(request)
+        ended = await self._ask(structs.replace(request, missing=True, published=self._request.published))
         return int(ended.documents[0].facts)
 
 

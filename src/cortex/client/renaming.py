@@ -36,7 +36,7 @@ async def rename_project(backend: Backend, operation: Operation, request: Rename
         if needs_binding:
             await asyncio.to_thread(connections.update_connections, settings, partial(_unbind, name=new))
         raise
-    with suppress(CortexError):  # an older server lists no renames, and the next read asks again
+    with suppress(CortexError):  # the next read asks again
         listed = (await backend.send(ListProjects(renamed=True))).renames
         await follow_server_renames(settings, await backend.open_private() if backend.has_private() else None, listed)
     return summary

@@ -6,7 +6,6 @@ from collections.abc import Awaitable, Callable
 
 import httpx2
 
-from cortex.errors import Unavailable
 from cortex.ops.client.responses import decode_problem
 from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
@@ -70,24 +69,6 @@ def retry_refusals(send: Sender) -> Sender:
             await asyncio.sleep(delay)
 
     return send_until_accepted
-
-
-def refuse_older_member(send: Sender) -> Sender:
-    """Fail if a retry reaches a member that lacks the route. Sending the write by another route could double it."""
-    attempts = 0
-
-    async def send_checked() -> StatusAndBody:
-        nonlocal attempts
-        attempts += 1
-        status, body = await send()
-        if attempts > 1 and status == httpx2.codes.NOT_FOUND:
-            raise Unavailable(
-                "a cluster member failed during the request, and the next one runs an older Cortex",
-                "check whether the request took effect before retrying",
-            )
-        return status, body
-
-    return send_checked
 
 
 def _choose_delay(status: int, body: bytes, pause: float, busy_deadline: float) -> float | None:

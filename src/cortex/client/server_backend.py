@@ -16,20 +16,17 @@ from cortex.base.progress import Progress
 from cortex.base.request_base import Request
 from cortex.client.files import Emit
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.errors import Forbidden, Invalid
+from cortex.errors import Forbidden
 from cortex.importers.sources.collect import SourceFile
 from cortex.memory.projects import private_record
-from cortex.ops.client import older_errors
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import ClientStep, Operation
 from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
     from cortex.client.history.checking import HistoryClient
-    from cortex.ingest.imports.documents import EndDocuments, ImportedDocuments
     from cortex.ingest.imports.import_request import ImportFiles, ImportReport
     from cortex.ledger.findings import Verification
-    from cortex.memory.recall.briefings import Briefing
     from cortex.ops.activity.model import Activity, ListActivity
     from cortex.ops.episodes.messages import EpisodeList, ListEpisodes
     from cortex.ops.facts.share_request import SharedFacts, SharePrivate
@@ -38,13 +35,8 @@ if TYPE_CHECKING:
     from cortex.ops.node.doctor import Diagnose, Diagnosis
     from cortex.ops.node.people_adding import AddedPerson, AddPerson
     from cortex.ops.private.enable import EnablePrivate, PrivateFile
-    from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue
-    from cortex.ops.search.recall import Recall
     from cortex.ops.verification.run import VotesReport
     from cortex.ops.votes.log import VerifyVotes
-
-
-_REVIEW_NOTE = "The server runs an older Cortex, so shared facts whose path or script is gone are not listed."
 
 
 class ServerClient(Protocol):
@@ -188,11 +180,6 @@ async def _import_files(backend: ServerBackend, request: ImportFiles) -> ImportR
     )
 
 
-async def _end_documents(backend: ServerBackend, request: EndDocuments) -> ImportedDocuments:
-    """Leave out `private=False`, because an older server does not know the field."""
-    return await backend.send_unchanged(structs.replace(request, private=request.private or None))
-
-
 async def _invite(backend: ServerBackend, request: AddPerson) -> AddedPerson:
     """Offer the URL of this connection, because a server may not know its own."""
     from cortex.ops.node.people_adding import offer_url
@@ -205,29 +192,6 @@ async def _list_episodes(backend: ServerBackend, request: ListEpisodes) -> Episo
     """Locate the path here, because the server does not know the caller's worktree."""
     place = request.at and backend.caller.locate_place(request.at)
     return await backend.send_unchanged(structs.replace(request, at=place))
-
-
-async def _recall(backend: ServerBackend, request: Recall) -> Briefing:
-    from cortex.client.older_briefings import apply_scopes
-
-    return apply_scopes(await backend.send_unchanged(request), backend.caller.find_subfolder(), request.query or "")
-
-
-async def _review(
-    backend: ServerBackend, request: ListReview | DecideReview | ProposeReview
-) -> ReviewQueue | ReviewOutcome:
-    """Send a review request. If an older server rejects its `gone` names, repeat it without them."""
-    from cortex.ops.review.model import ListReview
-
-    try:
-        return await backend.send_unchanged(request)
-    except Invalid as error:
-        if not (request.gone and older_errors.rejects_name(error, "gone")):
-            raise
-    request = structs.replace(request, gone=None)
-    if isinstance(request, ListReview):
-        return request.report_unchecked(await backend.send_unchanged(request), [_REVIEW_NOTE])
-    return await backend.send_unchanged(request)
 
 
 async def _verify(backend: ServerBackend, request: VerifyLedger) -> Verification:
@@ -264,14 +228,11 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "accept": _accept,
     "activity": _list_activity,
     "backup": _back_up,
-    "briefing": _recall,
     "doctor": _diagnose,
     "enable": _enable_private,
-    "end_documents": _end_documents,
     "episodes": _list_episodes,
     "import": _import_files,
     "invite": _invite,
-    "review": _review,
     "share": _refuse_share,
     "signing": _sign,
     "status": _read_status,

@@ -43,7 +43,7 @@ async def count_server_facts(settings: Settings, project: str) -> int:
         listed = await client.send_request(ListProjects())
         for each in listed.projects:
             if each.name == listed.current:
-                return each.facts if each.current_facts is None else each.current_facts
+                return each.current_facts
         await client.send_request(ListFacts(project=project, limit=1))  # refused if the API key lacks the project
         return 0
 
@@ -53,9 +53,9 @@ async def is_read_only(settings: Settings, project: str) -> bool:
         return (await read_rights(client, project)).is_read_only
 
 
-async def read_key_info(settings: Settings, project: str) -> KeyInfo | None:
+async def read_key_info(settings: Settings, project: str) -> KeyInfo:
     async with _open_client(settings, project) as client:
-        return await _read_key_info(client)
+        return await client.send_request(ReadKeyInfo())
 
 
 async def check_server_history(settings: Settings, project: str) -> ServerHistory:
@@ -72,27 +72,11 @@ def diagnose_history(settings: Settings, history: ServerHistory) -> Check:
     if notice := notices.announce_history(settings, history):
         return Check(name=name, ok=False, found=notice, hint="")
     if history.problem or history.key is None:
-        hint = "ask its operator to upgrade it" if history.problem == checking.OLDER_SERVER else ""
         return Check(
-            name=name, ok=True, found=f"not checked: {history.problem or 'the server is away'}", hint=hint, warning=True
+            name=name, ok=True, found=f"not checked: {history.problem or 'the server is away'}", hint="", warning=True
         )
     found = f"both ledgers have only grown since {notices.format_time(history.since)}"
     return Check(name=name, ok=True, found=found, hint="")
-
-
-async def _read_key_info(client: Client) -> KeyInfo | None:
-    """Return the caller's present permissions, or None if the server is too old to report them."""
-    try:
-        return await client.send_request(ReadKeyInfo())
-    except CortexError as error:
-        if error.reason != "unsupported_operation":
-            raise
-        return None
-
-
-async def _read_subscriptions(client: Client) -> list[SubscriptionState]:
-    key = await _read_key_info(client)
-    return [] if key is None else key.subscriptions
 
 
 async def check_server(settings: Settings, project: str) -> list[Check]:
@@ -100,10 +84,10 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
     name = f"server {settings.url}"
     try:
         async with _open_client(settings, project) as client:
-            key = await _check_key(client)
-            checks = [_describe_health(name, await client.send_request(ReadHealth())), key]
+            key = await client.send_request(ReadKeyInfo())
+            checks = [_describe_health(name, await client.send_request(ReadHealth())), _describe_key(client, key)]
             if settings.is_connection:  # with the setting `url`, the server's own checks include them
-                checks += [_describe_subscription(settings, state) for state in await _read_subscriptions(client)]
+                checks += [_describe_subscription(settings, state) for state in key.subscriptions]
     except CortexError as error:
         return [Check(name=name, ok=False, found=error.message, hint=error.hint), *_repeat_notice(settings)]
     if settings.is_connection:
@@ -139,16 +123,9 @@ def _describe_subscription(settings: Settings, state: SubscriptionState) -> Chec
     )
 
 
-async def _check_key(client: Client) -> Check:
+def _describe_key(client: Client, key: KeyInfo) -> Check:
     settings = client.settings
     name = f"API key for {settings.url}"
-    try:
-        key = await client.send_request(ReadKeyInfo())
-    except CortexError as error:
-        if error.reason != "unsupported_operation":
-            raise
-        await client.send_request(ListProjects())
-        return Check(name=name, ok=True, found="accepted; this older server does not report its expiry", hint="")
     access = f"scope {key.scope} in {', '.join(key.projects or ['all projects'])}"
     if key.read_projects:
         access += f"; read-only in {', '.join(key.read_projects)}"

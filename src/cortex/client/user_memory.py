@@ -9,15 +9,13 @@ from msgspec import UNSET, Struct, UnsetType
 
 from cortex.base.system.blocking import make_blocking
 from cortex.client.call_hints import explain_wrong_calls
-from cortex.errors import CortexError, Invalid, Unavailable
+from cortex.errors import Invalid
 from cortex.learning.model import UserLearnReport
-from cortex.memory.messages.rules import is_message
 from cortex.memory.messages.shapes import ChatInput, to_plain
 from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
 from cortex.methods import Time, _drop_unset
-from cortex.ops.client import older_errors
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.messages import AddedMessages
 from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
@@ -27,7 +25,6 @@ from cortex.ops.operation import Request
 from cortex.ops.users import chains, requests
 from cortex.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
 from cortex.ops.users.operations import export_all
-from cortex.server.headers import USER_VIEW_PREFIX
 
 
 class PagedFacts(list[Fact]):
@@ -52,12 +49,7 @@ class UserMemory:
 
     async def call[R: Struct](self, request: Request[R]) -> R:
         """Run any request within this user's facts, and return the complete response."""
-        try:
-            response: R = await self._call_in(self.project, request)
-        except Invalid as error:
-            if not older_errors.rejects_name(error, USER_VIEW_PREFIX + self.project):
-                raise
-            raise Unavailable("the server's version of Cortex cannot keep users apart", "upgrade the server") from None
+        response: R = await self._call_in(self.project, request)
         return response
 
     def _run_as_user[R: Struct](self, kind: Callable[..., Request[R]], arguments: dict[str, Any]) -> Awaitable[R]:
@@ -226,29 +218,11 @@ class UserMemory:
         allow_secret: bool | None = None,
     ) -> WrittenFact:
         """Change a fact. Omitted fields keep their values, and the earlier revision stays in its history."""
-        revised = await self._run_as_user(requests.ReviseUserFact, locals())
-        if content is not None:
-            await self._warn_of_older_server(revised)
-        return revised
+        return await self._run_as_user(requests.ReviseUserFact, locals())
 
     async def retract(self, id: str, *, if_revision: int | None = None) -> ChangedFact:
         """Hide a fact and its source messages from search and recall, but keep its history."""
-        retracted = await self.call(RetractFact(id=id, if_revision=if_revision))
-        await self._warn_of_older_server(retracted)
-        return retracted
-
-    async def _warn_of_older_server(self, changed: ChangedFact) -> None:
-        """Add a note to a changed message if the server cannot list messages, since it then withdraws no facts."""
-        if not is_message(changed):
-            return
-        try:
-            await self.list_messages(thread=changed.thread, limit=1)
-        except CortexError as error:  # the change itself has succeeded
-            if error.reason == "unsupported_operation":
-                changed.notes.append(
-                    "the server's version of Cortex keeps any facts that were learned from this message;"
-                    " retract them yourself, and upgrade the server"
-                )
+        return await self.call(RetractFact(id=id, if_revision=if_revision))
 
     async def forget(self, id: str, *, wait: bool = True) -> ForgetReceipt:
         """Permanently erase one fact and its history, and hide its source messages. `wait` is as for `erase`."""

@@ -86,7 +86,7 @@ async def follow_before_import(both: BothFiles, project: str, *, is_private: boo
     try:
         renames = (await both.shared(ListProjects(renamed=True))).renames
     except CortexError:
-        return  # An older server lists no renames, and a private import must work while the server is down.
+        return  # A private import must work while the server is down.
     if any(rename.new == project for rename in renames):
         await follow_server_renames(both.settings, both.ctx, renames)
 

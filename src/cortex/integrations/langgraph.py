@@ -21,7 +21,7 @@ from cortex.base.request_base import Deadline, Instant
 from cortex.client import api
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.integrations.frameworks import item_reader, langgraph_index, secret_values
+from cortex.integrations.frameworks import langgraph_index, secret_values
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra
 from cortex.integrations.frameworks.ttl_sweeper import TtlSweeper
@@ -30,7 +30,7 @@ from cortex.memory.items import json_text, names
 from cortex.memory.items.item_format import ITEM_TYPES, ItemMeta, ItemOrder, ItemScope, decode_value
 from cortex.memory.items.value_filter import compile_value_filter
 from cortex.memory.model import Fact
-from cortex.requests import ListFacts, NewFact, RetractFact, ReviseFact, SearchItems
+from cortex.requests import ListFacts, ListItemNamespaces, NewFact, RetractFact, ReviseFact, SearchItems
 
 with require_extra("langgraph"):
     from langgraph.store.base import (
@@ -172,10 +172,21 @@ class _ItemStore(BaseStore):
         start, end = _locate_page(op)
         is_plain_prefix = "*" not in path and all(each == MatchCondition("prefix", path) for each in conditions)
         limit = max(end, 1) if is_plain_prefix and op.max_depth is None else None
-        namespaces = list(map(names.decode_path, await item_reader.list_namespaces(self._connection, scope, limit)))
+        request = ListItemNamespaces(prefix=scope.prefix, namespace=scope.namespace, limit=limit)
+        namespaces = list(map(names.decode_path, (await self._connection.call(request)).namespaces))
         for condition in conditions:
             namespaces = [namespace for namespace in namespaces if _match_namespace(namespace, condition)]
         return sorted(dict.fromkeys(namespace[: op.max_depth] for namespace in namespaces))[start:end]
+
+    async def _list_items(self, request: SearchItems) -> list[Fact]:
+        facts: dict[str, Fact] = {}
+        while True:
+            page = await self._connection.call(request)
+            facts |= {fact.id: fact for fact in page.facts}
+            if not page.truncated:
+                return list(facts.values())
+            count = len(page.facts)
+            request = structs.replace(request, offset=request.offset + count, limit=request.limit - count)
 
     async def _search(self, op: SearchOp) -> list[SearchItem]:
         """Return the hits of the query, followed by the other items that match the filter, which have no score."""
@@ -187,16 +198,16 @@ class _ItemStore(BaseStore):
         request = SearchItems(prefix=scope.prefix, namespace=scope.namespace, where=where, order=self._order, limit=end)
         scores: dict[str, float] = {}
         if op.query and not op.query.isspace():
-            ranked = await item_reader.rank_items(self._connection, structs.replace(request, query=op.query))
+            ranked = await self._connection.call(structs.replace(request, query=op.query))
             facts = list(ranked.facts)
             scores = ranked.scores
             if len(facts) < end:
-                others = await item_reader.list_items(self._connection, request)
+                others = await self._list_items(request)
                 facts += [fact for fact in others if fact.id not in scores]
             facts = facts[start:end]
         else:
             request = structs.replace(request, offset=start, limit=end - start)
-            facts = await item_reader.list_items(self._connection, request)
+            facts = await self._list_items(request)
         items = _parse_items(facts, scope)
         if op.refresh_ttl:
             for item in items:
@@ -313,7 +324,7 @@ class _ItemStore(BaseStore):
         request = SearchItems(prefix=scope.prefix, state="expired", limit=SWEEP_BATCH_ITEMS)
         count = 0
         while True:
-            expired = await item_reader.list_items(self._connection, request)
+            expired = await self._list_items(request)
             retracted = [item.fact for item in _parse_items(expired, scope) if await self._retract_expired(item)]
             if self._connection.erase:
                 await self._connection.remove(retracted)
@@ -322,7 +333,7 @@ class _ItemStore(BaseStore):
                 break
         # An earlier sweep may have been interrupted, or may not have erased.
         while self._connection.erase:
-            swept = await item_reader.list_items(self._connection, structs.replace(request, state="swept"))
+            swept = await self._list_items(structs.replace(request, state="swept"))
             await self._connection.remove(swept)
             if len(swept) < SWEEP_BATCH_ITEMS:
                 break

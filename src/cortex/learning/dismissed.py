@@ -13,7 +13,7 @@ from msgspec import structs
 
 from cortex.base.request_base import Instant
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, NotFound
+from cortex.errors import Forbidden
 from cortex.learning.model import MAY_BE_ERASED, UserTurn
 from cortex.learning.target import LearnTarget
 from cortex.memory.erasure import forgotten_lines
@@ -135,8 +135,6 @@ async def read_dismissals(target: LearnTarget, since: str) -> Dismissals:
 async def _read_shared(target: LearnTarget, project: str, since: str) -> DismissalList:
     try:
         listed: DismissalList = await target.call(ListDismissals(project=project, since=Instant(since)))
-    except NotFound:  # an older server lacks this operation
-        return DismissalList(dismissals=[], unknown_before=target.private.now())
     except Forbidden:  # the user can neither see nor dismiss the facts of that project
         return DismissalList(dismissals=[])
     return listed

@@ -104,14 +104,7 @@ async def apply_reply(call: Run, asked: ApplyLearningReply) -> LearningOutcome:
     store = StoreLearned(
         read=ticket.messages, shown=ticket.shown, facts=facts, refused=dict(refused[:LEARN_MESSAGES_MAX])
     )
-    try:
-        stored = await call(store)
-    except Invalid:
-        # An older server lacks these fields. It keeps no repeats, and each call finds the refused facts again.
-        older = structs.replace(store, facts=[fact for fact in facts if fact.repeats is None], refused={})
-        if older == store:
-            raise
-        stored = await call(older)
+    stored = await call(store)
     learned = [fact for fact in stored.facts if not fact.duplicate]
     return LearningOutcome(learned=learned, messages=len(ticket.messages), problems=request.problems)
 

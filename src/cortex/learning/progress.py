@@ -2,14 +2,14 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from functools import partial
 
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.base.system.file_lock import hold_lock
-from cortex.errors import Conflict, Invalid, Unavailable
+from cortex.errors import Conflict, Unavailable
 from cortex.learning.model import LearnReport
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import status
@@ -45,8 +45,7 @@ async def list_rename_times(target: LearnTarget) -> set[str]:
     """Return when a project with this name was renamed. Earlier projects may have had the name too."""
     renames: list[ProjectRename] = []
     for call in (target.call, target.private.call):
-        with suppress(Invalid):  # an older server does not list its renames
-            renames += (await call(ListProjects(renamed=True))).renames or []
+        renames += (await call(ListProjects(renamed=True))).renames or []
     return {rename.at for rename in renames if rename.old == target.project}
 
 

@@ -104,7 +104,7 @@ class ActivityRecorder:
         has_key = caller.grant.key is not None
         # A caller with an API key may be on another machine.
         record.set_flag("used", caller.actor if has_key else client)
-        keeps = self._connection.keeps and not (has_key and self._settings.serve_activity == "off")
+        keeps = not (has_key and self._settings.serve_activity == "off")
         if not keeps:
             record.set_flag("remote", caller.actor)
         elif not has_key:

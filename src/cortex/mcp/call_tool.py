@@ -159,7 +159,7 @@ async def _run(session: ClientSession, calling: Calling, request: Request[Any], 
         try:
             response = await session.run(calling, request, form.tree)
         except CortexError as error:
-            if error.reason != "outage" or not isinstance(request, StoreFact | StoreFacts):
+            if not error.is_outage or not isinstance(request, StoreFact | StoreFacts):
                 raise
             from cortex.mcp.offline_stores import store_privately  # a server is rarely away
 

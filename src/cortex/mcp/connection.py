@@ -7,10 +7,8 @@ from typing import NamedTuple
 
 from cortex.base.channel import read_parent_pid
 
-# A proxy sends its connection id and its client's pid in the first header. `off` in the second header disables
-# recording.
+# A proxy sends its connection id and its client's pid in this header.
 CONNECTION_HEADER = "cortex-connection"
-KEEP_HEADER = "cortex-keep"
 
 _HEADER_VALUE = re.compile(r"([0-9a-f]{16}) (\d{1,10})")
 
@@ -20,7 +18,6 @@ class McpConnection(NamedTuple):
 
     id: str = ""
     processes: tuple[int, ...] = ()
-    keeps: bool = True
 
 
 @cache
@@ -33,8 +30,8 @@ def format_header(connection: McpConnection) -> str:
     return f"{connection.id} {connection.processes[0]}"
 
 
-def identify_remote(header: str, *, is_owner: bool, is_lasting: bool, keeps: bool) -> McpConnection:
+def identify_remote(header: str, *, is_owner: bool, is_lasting: bool) -> McpConnection:
     """Identify a network client's connection. Only the database's owner is known to be on this machine."""
     if match := _HEADER_VALUE.fullmatch(header):
-        return McpConnection(match[1], (int(match[2]),) if is_owner else (), keeps)
-    return McpConnection(os.urandom(8).hex() if is_lasting else "", (), keeps)
+        return McpConnection(match[1], (int(match[2]),) if is_owner else ())
+    return McpConnection(os.urandom(8).hex() if is_lasting else "", ())

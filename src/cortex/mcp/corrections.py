@@ -23,7 +23,6 @@ from cortex.memory.model import Fact
 from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
 from cortex.memory.prompts.unchanged import UnchangedFacts, confirm_unchanged, renew_stamp
-from cortex.ops.client import older_errors
 from cortex.ops.context import Context
 from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.ops.sources import open_sources
@@ -52,7 +51,6 @@ class FactWatch:
         self._unchanged: dict[tuple[Reader, int], UnchangedFacts] = {}
         self._ask_at = 0.0
         self._requests: dict[str, asyncio.Task[bool]] = {}
-        self._older_servers: set[str | None] = set()
 
     def observe(self, shown: Sequence[FactRef], changed: Sequence[FactRef], removed: Sequence[str]) -> None:
         """Note a call's facts. An earlier revision stays until the session is told, unless the call changed it."""
@@ -76,7 +74,7 @@ class FactWatch:
         servers = set()
         with suppress(CortexError):  # tool calls report a damaged list of connections
             servers = {self._find_server(ctx, project) for project in self._list_projects()}
-        for url in servers - self._older_servers:
+        for url in servers:
             if url is not None and (url not in self._requests or self._requests[url].done()):
                 self._requests[url] = asyncio.create_task(self._check(ctx, url))
 
@@ -134,11 +132,9 @@ class FactWatch:
             if url is None and await self._are_unchanged(ctx, project, received):
                 return True
             found = await self._app.call(SelectHookFacts(prompt="", project=project, received=received), context=ctx)
-            corrections = found.corrections or []
+            corrections = found.corrections
             self._due |= {asked[correction.id]: (correction, quotable_until) for correction in corrections}
-        except CortexError as error:  # the next check asks again, and tool calls report a lasting fault
-            if older_errors.rejects_any_field(error) or error.reason == "unsupported_operation":
-                self._older_servers.add(url)
+        except CortexError:  # the next check asks again, and tool calls report a lasting fault
             return False
         except Exception:  # the tool call has succeeded, and may have stored a fact
             logger.exception("cannot check the session's facts for changes")

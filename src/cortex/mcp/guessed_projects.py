@@ -96,7 +96,7 @@ async def _exists(session: ClientSession, calling: Calling, name: str, *, is_rea
     except Forbidden:
         return False
     except (Unauthenticated, Unavailable) as error:
-        if not is_read and error.reason != "outage":
+        if not is_read and not error.is_outage:
             raise
         # A read reports the outage itself. A store is kept privately, where only the project that was meant finds it.
         return is_read

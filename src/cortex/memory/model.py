@@ -170,9 +170,7 @@ SimilarTo = Annotated[
 Contradicts = Annotated[list[str], Meta(description="Ids of facts with a different value for the same key and time.")]
 
 
-CurrentFacts = Annotated[
-    int | None, Meta(description="The number of facts that are current; null if the server omits it.")
-]
+CurrentFacts = Annotated[int, Meta(description="The number of facts that are current.")]
 UserRepeats = Annotated[int, Meta(description="How often the user had to say it again.")]
 
 LATER_LABEL = "later, possibly related"

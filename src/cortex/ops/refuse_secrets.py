@@ -24,8 +24,6 @@ AllowSecret = Annotated[bool, Meta(description="Store it even if it appears to c
 # This part of a hint is hidden from models, because they must not decide whether a secret may be stored.
 # The MCP server matches this exact text, also in errors from servers of other versions.
 TO_ALLOW = "; to store it anyway, pass `allow_secret` (`--allow-secret`)"
-# Older servers send this wording, which the MCP server must also remove.
-TO_ALLOW_OLD = "; if it is none, or may stay, `allow_secret` (`--allow-secret`) stores it as it is"
 
 _SECRET_HINT = f"leave the secret out and say where it is stored instead{TO_ALLOW}"
 

@@ -13,7 +13,7 @@ from msgspec import Struct, convert, structs
 from cortex.base import limits
 from cortex.base.request_base import Request
 from cortex.base.system.invocation import make_absolute
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import Forbidden, NotFound
 from cortex.memory.anchors import gone
 from cortex.memory.model import Fact, WrittenFact
 from cortex.memory.projects import private_record
@@ -252,10 +252,9 @@ async def _audit_stale(call: CheckedCall, request: AuditFacts) -> AuditReport:
     from cortex.ops.facts import audit, audit_samples  # only an audit needs them
 
     if call.settings.url and gone.FOUND.get() and not (request.sample or call.settings.private_db.exists()):
-        with suppress(Invalid):  # an older server sends no sample
-            fetched = await call.proceed(structs.replace(request, sample=True))
-            report = await audit.audit_sample(request, convert(fetched.sample, audit_samples.AuditSample))
-            return structs.replace(report, changed_files=fetched.changed_files)
+        fetched = await call.proceed(structs.replace(request, sample=True))
+        report = await audit.audit_sample(request, convert(fetched.sample, audit_samples.AuditSample))
+        return structs.replace(report, changed_files=fetched.changed_files)
     return await call.proceed(request)
 
 

@@ -17,7 +17,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
 from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import EVERYTHING
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, PROJECT, SUBFOLDER, USER_VIEW_PREFIX
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, SUBFOLDER, read_project
 from cortex.server.overload import OverloadGuard
 from cortex.settings import project_detection
 
@@ -84,7 +84,7 @@ class Authenticator:
         if (project := self._app.current_context().caller.project) != self._own_project:
             self._own_project = project
             self._contexts.cache_clear()
-        context = self._contexts(admitted, headers.get(AGENT, ""), headers.get(PROJECT, ""), face)
+        context = self._contexts(admitted, headers.get(AGENT, ""), read_project(headers), face)
         if FOR_MODEL in headers:
             context = replace(context, caller=replace(context.caller, for_model=True))
         if SUBFOLDER in headers:
@@ -111,7 +111,7 @@ class Authenticator:
         is_key = admitted is not _OWNER
         if is_key and own.project == project_detection.USER and private_record.keeps_user(self._app.context.settings):
             own = replace(own, project=SHARED_DEFAULT_PROJECT)
-        caller = create_caller(own, admitted, unquote(agent), unquote(project), face)
+        caller = create_caller(own, admitted, unquote(agent), project, face)
         return confine(replace(self._app.context, caller=caller))
 
 
@@ -148,7 +148,7 @@ def _name_client(registered: str) -> str:
 
 def _choose_project(admitted: ApiKeyAccess, requested: str, default: str) -> str:
     if requested:
-        return project_detection.check_name(requested.removeprefix(USER_VIEW_PREFIX))
+        return project_detection.check_name(requested)
     sign_in = admitted.grant.sign_in
     if sign_in is not None and sign_in.project is not None:
         return sign_in.project

@@ -1,18 +1,17 @@
 """The request headers in which a client describes itself."""
 
+import re
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from ipaddress import ip_address
 from typing import Any
+from urllib.parse import quote, unquote
 
-from cortex.base import limits
+from cortex.base import limits, protocol
 
 # The client's current project and agent name, both percent-encoded.
 PROJECT = "cortex-project"
 AGENT = "cortex-agent"
-# Precedes the name of a user's project in PROJECT. An older server would not confine the caller to that project, but it
-# refuses a name that begins with a dash.
-USER_VIEW_PREFIX = "-user-view-needs-a-newer-server."
 # The client's working folder. It is used only if the caller is the database's owner.
 FOLDER = "cortex-folder"
 # The client's folder within its repository, percent-encoded. It selects the rules of a briefing.
@@ -26,6 +25,34 @@ HEADS = "cortex-heads"
 
 # Proxies add these headers. A proxied request is not local, even if the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}
+
+# Cortex's own programs put their protocol number before the name in PROJECT. A server from before protocol numbers
+# would ignore a header of its own, but refuses a name that begins with a dash before it runs the request.
+_PROTOCOL_PREFIX = re.compile(r"-protocol-([0-9]{1,9})/")
+_UNNUMBERED_USER_AGENT = "cortex/0."
+
+
+def build_project_header(project: str = "") -> dict[str, str]:
+    """Return the header that names this program's protocol, and its current project if it has one."""
+    return {PROJECT: f"-protocol-{protocol.PROTOCOL}/{quote(project, safe='')}"}
+
+
+def read_project(headers: Mapping[str, str]) -> str:
+    value = headers.get(PROJECT, "")
+    prefix = _PROTOCOL_PREFIX.match(value)
+    return unquote(value[prefix.end() :] if prefix else value)
+
+
+def check_protocol(headers: Mapping[str, str]) -> None:
+    """Refuse a Cortex program that has another protocol. All other callers pass."""
+    if prefix := _PROTOCOL_PREFIX.match(headers.get(PROJECT, "")):
+        number = int(prefix[1])
+    elif headers.get("user-agent", "").startswith(_UNNUMBERED_USER_AGENT):
+        number = protocol.UNNUMBERED
+    else:
+        return
+    if number != protocol.PROTOCOL:
+        raise protocol.make_mismatch_error("the server", "this client", number)
 
 
 def decode_headers(raw: Iterable[tuple[bytes, bytes]]) -> dict[str, str]:

@@ -4,6 +4,7 @@ import msgspec
 from starlette.responses import Response
 from starlette.types import Scope
 
+from cortex.base.protocol import PROTOCOL
 from cortex.errors import Corrupt, CortexError, Invalid, TooLarge, Unauthenticated, by_kind
 from cortex.server.request_info import request_info
 
@@ -42,6 +43,8 @@ class CorruptUpload(Corrupt):
 def get_http_status(error: CortexError) -> int:
     if isinstance(error, HttpError | CorruptUpload):
         return error.status
+    if error.reason == "protocol_mismatch":
+        return 400  # the server is healthy, and no retry can succeed
     return by_kind(STATUSES, type(error))
 
 
@@ -53,6 +56,7 @@ def encode_problem(error: CortexError, status: int | None = None) -> bytes:
         "detail": error.message,
         "kind": error.kind,
         "hint": error.hint,
+        "protocol": PROTOCOL,
     }
     if error.retry_after_ms is not None:
         problem["retry_after_ms"] = error.retry_after_ms

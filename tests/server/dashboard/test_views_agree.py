@@ -10,7 +10,6 @@ from test_dashboard_actions import list_ids
 from test_dashboard_facts import sign_in_owner
 
 from cortex import requests as r
-from cortex.ops.transfer import private_labels
 from embedders import MemoryFactory
 from memory_harness import Memory
 from web import Web
@@ -92,17 +91,6 @@ def test_an_import_keeps_states_and_privacy(
     assert list_states(copy) == states
     assert "not_current" not in str(copy.call(r.ListFacts(every=True)))
     assert copy.call(r.ExportFacts(output=str(tmp_path / "again"))).omitted_private == len(states) / 2
-
-
-def test_private_rows_fit_the_header_of_an_older_server(memory: Memory, tmp_path: Path) -> None:
-    fill(memory)
-    path = tmp_path / "out.csv"
-    memory.call(r.ExportFacts(output=str(path)))
-    header = path.read_bytes().partition(b',"not_current"')[0]
-
-    lines = [line.decode() for line in (header, *private_labels.label_csv_rows(path, header))]
-
-    assert len({len(row) for row in csv.reader(lines)}) == 1
 
 
 def test_a_moved_fact_names_an_accessible_destination(memory: Memory) -> None:

@@ -219,6 +219,6 @@ def _refuse_text_as_project(project: str, content: str) -> None:
 def _find_by_prefix(name: str, options: Globals) -> str | None:
     from cortex.ops.facts.read import ShowFact  # a store does not need it
 
-    with suppress(NotFound, Invalid):  # an older server rejects the field
+    with suppress(NotFound, Invalid):  # the name may not be an id at all
         return call_operation(load(options).settings, ShowFact(id=name, by_prefix=True)).id
     return None

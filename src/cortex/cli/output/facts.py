@@ -457,7 +457,7 @@ def render_renamed_project(summary: RenamedProject, screen: Screen) -> Iterator[
 
 def _format_project(summary: ProjectSummary, screen: Screen) -> str:
     changed_at = f"  changed {format_age(summary.changed_at, screen.now)} ago" if summary.changed_at else ""
-    count = f"{summary.facts} (current or not)" if summary.current_facts is None else summary.current_facts
+    count = summary.current_facts
     includes = f"  includes {one_line(', '.join(summary.includes))}" if summary.includes else ""
     return f"{one_line(summary.name)}  facts: {count}{changed_at}{'  reviewed' * summary.reviewed}{includes}"
 

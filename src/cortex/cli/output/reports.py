@@ -109,7 +109,7 @@ def render_postgres_status(result: Status, screen: Screen) -> Iterator[str]:
 def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[tuple[str, str]]:
     yield from activity.list_client_rows(result.clients, screen)
     private = f", and {result.current_private_facts:,} private" if result.current_private_facts else ""
-    if result.current_facts is None:  # an older server
+    if result.current_facts is None:  # PostgreSQL only estimates its rows
         yield label, f"{result.facts:,} (current or not){private}"
     else:
         yield label, f"{result.current_facts:,}{private}"
@@ -117,9 +117,8 @@ def _list_summary_rows(result: Status, screen: Screen, label: str) -> Iterator[t
         yield "conversations", f"{format_count(result.kept_turns, 'turn')} kept in the private database"
     last = result.last_activity_at
     yield "last activity", "none yet" if last is None else f"{format_age(last, screen.now)} ago"
-    pending = result.review_waiting if result.review_pending is None else result.review_pending
-    if pending >= limits.REVIEW_MENTION_ITEMS:
-        yield "review", f"{pending:,} items pending: run `cortex review`"
+    if result.review_pending >= limits.REVIEW_MENTION_ITEMS:
+        yield "review", f"{result.review_pending:,} items pending: run `cortex review`"
     if result.unscrubbed:
         facts = format_count(result.unscrubbed, "forgotten fact")
         yield "sweep", f"pending for {facts}: `cortex doctor` runs it now"

@@ -118,8 +118,8 @@ def _format_actions(item: ReviewItem) -> str:
 
 def format_summary(queue: ReviewQueue, items: list[ReviewItem], screen: Screen) -> Iterator[str]:
     """Yield the size of each kind, and the first items in brief. A file gets one item, to leave room for others."""
-    for group in sorted(queue.groups, key=lambda group: not group.count_pending()):
-        pending = group.count_pending()
+    for group in sorted(queue.groups, key=lambda group: not group.pending):
+        pending = group.pending
         yield f"{group.title} (--kind {group.kind}): {pending:,} pending, {group.count - pending:,} optional"
     subjects = [(item.kind, item.optional, find_file(item.facts[0].fact) or item.id) for item in items]
     counts = Counter(subjects)

@@ -8,13 +8,12 @@ from msgspec import Struct, structs
 
 from cortex.base.anchors import AnchorRecord
 from cortex.base.request_base import Request, Run
-from cortex.errors import Conflict, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, NotFound
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact, RevisionContent, WrittenFact
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.anchor_states import attach_to_all, check_facts
 from cortex.ops.calls import add_notes
-from cortex.ops.client import older_errors
 from cortex.ops.context import Context
 from cortex.ops.facts import anchoring, write
 from cortex.ops.facts.anchored_requests import cite_new
@@ -103,14 +102,7 @@ async def _revise(ctx: Context, send: Run, request: ReviseFact) -> WrittenFact:
     if not (records or before.anchors or stored.collect_records(olds)):
         return await send(request)
     revision = request.if_revision or before.revision
-    try:
-        return await send(structs.replace(request, at=None, cited=records, if_revision=revision))
-    except Invalid as error:
-        if not older_errors.rejects_name(error, "cited"):
-            raise
-    if is_explicit:
-        raise Unavailable("cannot change the anchors: the server runs an older Cortex", "upgrade the server")
-    return add_notes(await send(request), ["The anchors were not updated, because the server runs an older Cortex."])
+    return await send(structs.replace(request, at=None, cited=records, if_revision=revision))
 
 
 async def _check_briefing(ctx: Context, send: Run, briefing: Briefing) -> Briefing:

@@ -1,9 +1,7 @@
 """The checks before a connection is made: of this machine, of the projects, and of the server and its API key."""
 
-import secrets
-import uuid
 from collections.abc import Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 
 from msgspec import structs
 
@@ -13,12 +11,10 @@ from cortex.client.client import Client
 from cortex.client.headers import find_sign_in
 from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
-from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.memory.projects import private_record
 from cortex.memory.state_records import has_record_table
-from cortex.ops.client import older_errors
-from cortex.ops.facts.pin import UnpinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret
 from cortex.ops.node_state import hub_state
@@ -153,34 +149,9 @@ async def _identify_holder(settings: Settings, connection: Connection) -> Connec
     except Unavailable as error:
         if connection.url.startswith("https:") and connection.ca is None:
             error.hint = f"{error.hint}; if it has a private CA, pass --ca FILE"
-        if error.reason != "unsupported_operation":
-            raise
-    connection = structs.replace(connection, scope="write")  # an older server does not report it
-    # An older server names the agent only when it refuses another name. Any other refusal recurs in the next check.
-    stranger = structs.replace(connection, agent=f"connect-{secrets.token_hex(4)}")
-    try:
-        async with open_client(settings, stranger, project) as client:
-            await client.send_request(ListFacts(project=project, limit=1))
-    except Forbidden as error:
-        return structs.replace(connection, agent=older_errors.find_bound_agent(error))
-    return connection
+        raise
 
 
 async def read_rights(client: Client, project: str) -> FollowedRecord:
-    """Ask whether the caller may publish files, and whether it only proposes. An older server reviews nothing."""
-    try:
-        return await client.send_request(ReadFollowed(detail="stamp", project=project))
-    except Unavailable as error:
-        if error.reason != "unsupported_operation":
-            raise
-        return FollowedRecord(project=project, stamp="", may_publish=True)
-
-
-async def can_write(client: Client) -> bool:
-    """Find out the API key's scope with a write that has no effect, which works with an older server too."""
-    try:
-        with suppress(NotFound):
-            await client.send_request(UnpinFact(id=str(uuid.uuid4())))
-    except Forbidden:
-        return False
-    return True
+    """Ask whether the caller may publish files, and whether it only proposes."""
+    return await client.send_request(ReadFollowed(detail="stamp", project=project))

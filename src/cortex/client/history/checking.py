@@ -31,7 +31,6 @@ from cortex.settings.server_folders import locate_server_folder
 CHECK_SECONDS = 10
 LOCK = "lock"
 _LOCK_POLL_SECONDS = 0.02
-OLDER_SERVER = "the server runs an earlier release, which cannot prove its history"
 
 
 class HistoryClient(Protocol):
@@ -157,11 +156,10 @@ async def _send(client: HistoryClient, request: ProveGrowth) -> Growth:
 
 
 def _record_failure(history: ServerHistory, error: CortexError, now: str) -> ServerHistory:
-    problem = OLDER_SERVER if error.reason == "unsupported_operation" else error.message
-    if history.key is None and problem == OLDER_SERVER:
-        return structs.replace(history, problem=problem)
     is_intact = history.is_intact and not isinstance(error, Corrupt)
-    return structs.replace(history, problem=problem, failing_since=history.failing_since or now, is_intact=is_intact)
+    return structs.replace(
+        history, problem=error.message, failing_since=history.failing_since or now, is_intact=is_intact
+    )
 
 
 async def _complete_fates(

@@ -54,7 +54,7 @@ def _add_check[Report: (Verification, VotesReport)](
         findings.append(Finding(code="SERVER_FAILED", origin=None, entry=None, what=notice))
     elif history.awaits_acceptance:
         unchecked.append(notice)
-    if history.problem and (history.key or history.problem != checking.OLDER_SERVER or not report.passes):
+    if history.problem:
         unchecked.append(f"this clone could not check the server's history: {history.problem}")
     clone = CloneReport(url=url, state=history.state, checked=list(_list_checked(history)), taken=taken)
     return structs.replace(report, ok=report.ok and not findings, findings=findings, unchecked=unchecked, clone=clone)

@@ -41,7 +41,7 @@ class Witness:
     def __init__(self, client: HistoryClient) -> None:
         self._client = client
         self._folder = locate_server_folder(client.settings)
-        # An older server sends no heads. It could not report an erasure either, so no copies are kept for it.
+        # A server on PostgreSQL sends no heads, and a proxy may remove them. No copies are kept then.
         self._has_heads = False
         self._is_due = False
         self._waiting_heads = 0

@@ -57,7 +57,7 @@ def shorten_answer[A: CodeAnswer](answer: A, fits: Callable[[A], bool]) -> A:
         return answer
     if isinstance(answer, CallReport) and answer.mode in ("impact", "tests"):
         return cast("A", _shorten_impact(answer, cast("Callable[[CallReport], bool]", fits)))
-    if isinstance(answer, CallReport) and answer.total is not None:  # an older server has no pages
+    if isinstance(answer, CallReport):
         return cast("A", _shorten_page(answer, cast("Callable[[CallReport], bool]", fits)))
     bare = _shorten_texts(answer, 0)
     answer = _shorten_lists(answer, max(1, _find_largest(_ITEMS_MAX, lambda count: fits(_shorten_lists(bare, count)))))
@@ -171,7 +171,7 @@ def _fits_cut(fits: Callable[[CallReport], bool], cut: Callable[[int], CallRepor
 
 def _cut_list(report: CallReport, name: str, count: int) -> CallReport:
     items = getattr(report, name) or []
-    if name == "affected" and report.total is not None:
+    if name == "affected":
         return cut_page(report, list_page_items(report), count)
     if len(items) <= count:
         return report

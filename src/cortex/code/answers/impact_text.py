@@ -129,8 +129,6 @@ def shorten_commands(report: CallReport, fits: Callable[[CallReport], bool]) -> 
 def _fit_affected(report: CallReport, max_tokens: int) -> list[str]:
     """Format as many affected symbols as fit, followed by the counts of the others and the next offset."""
     lines = _take_lines(list(_format_affected(report.affected or ())), max_tokens)
-    if report.total is None:  # an older server has no pages
-        return lines
     items = list_page_items(report)
     for count in range(sum(line.startswith(" ") for line in lines), 0, -1):
         page = cut_file_names(cut_page(report, items, count), min(count - 1, _NAMED_FILES_MAX), 0)

@@ -15,7 +15,7 @@ from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.importers.following import sources
 from cortex.importers.following.sources import FollowedSource
 from cortex.ingest.following import destinations, document_copies, refresh, sharing
@@ -30,7 +30,6 @@ from cortex.ops import fields
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.facts import authors, holding_back
-from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node.doctor import Check
 from cortex.ops.private import moving
 from cortex.settings.project_detection import USER
@@ -171,12 +170,8 @@ async def _erase_on_server(
 ) -> ImportedDocuments:
     if not copies:
         return _report_erased(request, str(request.project), copies)
-    try:
-        # Send only the names that the server knows.
-        result = await on_server(structs.replace(request, names=list(copies), private=None))
-    except Invalid:  # an older server does not know the option
-        await _erase_on_older_server(on_server, request, copies)
-        return _report_erased(request, str(request.project), copies)
+    # Send only the names that the server knows.
+    result = await on_server(structs.replace(request, names=list(copies), private=None))
     notes = []
     for document in result.documents:
         facts = copies[document.name]
@@ -185,21 +180,6 @@ async def _erase_on_server(
         if (left := len(facts) - document.facts) > 0:
             notes.append(f"{document.name}: left {format_count(left, 'fact')} that other API keys sent")
     return structs.replace(result, notes=notes)
-
-
-async def _erase_on_older_server(on_server: Run, request: EndDocuments, copies: Mapping[str, list[History]]) -> None:
-    for name, facts in copies.items():
-        if len({history[0].actor for history in facts}) > 1 and not name.startswith(destinations.add_owner("")):
-            raise Conflict(
-                f"cannot erase {name}: several people sent a file of this name, and the server cannot select yours",
-                f"upgrade the server, or {_advise_forgetting(facts)}",
-            )
-    if request.dry_run:
-        return
-    for facts in copies.values():
-        for history in facts:
-            with suppress(NotFound):  # another process was faster
-                await on_server(ForgetFact(id=history[0].id))
 
 
 def _advise_forgetting(facts: list[History]) -> str:

@@ -384,7 +384,7 @@ async def _open_published(run: SourceRun, root: Path) -> AsyncIterator[Published
     with closing(git), tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
         publication = Publication(run, git)
         record = await project_record.apply_stops(run)
-        await publication.open(may_publish=record is None or record.may_publish)
+        await publication.open(may_publish=record.may_publish)
         run.state.commit = publication.commit if publication.has_branch else ""
         view = await asyncio.to_thread(PublishedView, run, root, publication, resolve_path(Path(folder)))
         try:

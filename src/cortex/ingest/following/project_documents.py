@@ -40,10 +40,10 @@ _PLAIN_FORMATS = frozenset({"markdown", "obsidian", "decisions"})
 
 async def import_documents(run: SourceRun) -> None:
     """Bring the project's documents up to date, and mark those for which this clone cannot do so."""
-    record = await project_record.read_record(run, "documents") if run.is_published else None
-    if record is None:
+    if not run.is_published:
         run.state.adopted = []
         return
+    record = await project_record.read_record(run, "documents")
     git = await run_git_work(clone.open_git, Path(run.source.path))
     with closing(git), tempfile.TemporaryDirectory(prefix="cortex-import-") as folder:
         publication = Publication(run, git)

@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Literal
 
 from cortex.base import ids, limits
-from cortex.errors import Unavailable
 from cortex.importers.following import check
 from cortex.importers.following.sources import FollowedSource, SourceState
 from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed, UpdateFollowed
@@ -60,14 +59,9 @@ def find_exclusion(state: SourceState, name: str) -> int:
     return max(find_start(state, LEFT_OUT.format(name=place)) for place in list_places(name))
 
 
-async def read_record(run: SourceRun, detail: Literal["entries", "documents"]) -> FollowedRecord | None:
-    """Merge the record into the run's state, and bring back what a restore has lost. An older server has none."""
-    try:
-        record: FollowedRecord = await run.access.call(ReadFollowed(detail=detail, project=run.source.project))
-    except Unavailable as error:
-        if error.reason != "unsupported_operation":
-            raise
-        return None
+async def read_record(run: SourceRun, detail: Literal["entries", "documents"]) -> FollowedRecord:
+    """Merge the record into the run's state, and bring back what a restore has lost."""
+    record: FollowedRecord = await run.access.call(ReadFollowed(detail=detail, project=run.source.project))
     stored = {entry.id: (entry.micros, entry.is_followed) for entry in record.entries}
     lost = {key: known for key, known in run.state.entries.items() if known[0] > stored.get(key, (0, False))[0]}
     run.state.entries = stored | lost
@@ -83,14 +77,14 @@ async def write_entries(run: SourceRun, entries: Sequence[FollowedEntry]) -> Non
         run.state.entries = {entry.id: (entry.micros, entry.is_followed) for entry in record.entries}
 
 
-async def apply_stops(run: SourceRun) -> FollowedRecord | None:
+async def apply_stops(run: SourceRun) -> FollowedRecord:
     """Make the run of a user's own source leave out what the project has stopped following since."""
     record = await read_record(run, "entries")
     state = run.state
     is_discovery = run.source.kind == "rules"
     if is_discovery:
         run.is_stopped = lambda name: find_exclusion(state, name) > 0
-    if record is None or _is_new_decision(run):
+    if _is_new_decision(run):
         return record
     own = list_entry_names(run.source)[0]
     is_stopped = find_stop(state, own) > 0
@@ -136,11 +130,7 @@ async def declare_origins(run: SourceRun, names: Iterable[str]) -> None:
 async def stop_following(access: MemoryAccess, project: str, names: Sequence[str], folders: Iterable[str]) -> None:
     entries = [FollowedEntry(id=ids.uuid8(name), is_followed=False) for name in names]
     entries += [FollowedEntry(id=ids.uuid8(LEFT_OUT.format(name=name)), is_followed=True) for name in folders]
-    try:
-        await _send_entries(access, project, entries)
-    except Unavailable as error:
-        if error.reason != "unsupported_operation":  # with an older server, only this machine follows
-            raise
+    await _send_entries(access, project, entries)
 
 
 def _is_new_decision(run: SourceRun) -> bool:

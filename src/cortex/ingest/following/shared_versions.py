@@ -7,7 +7,6 @@ import asyncio
 import os
 import tempfile
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -15,7 +14,6 @@ from msgspec import structs
 
 from cortex.base import limits, times
 from cortex.base.request_base import Run
-from cortex.errors import NotFound
 from cortex.importers.following import checkouts, sources
 from cortex.importers.following.sources import FollowedFile, FollowedSource
 from cortex.importers.sources.collect import SourceFile
@@ -52,12 +50,11 @@ def format_version(document: ImportedDocument | None) -> str:
 
 
 async def count_imports(call: Run, project: str, names: Sequence[str]) -> dict[str, ImportCount]:
-    """Return the counts by document name. An older server does not report them, so git then decides alone."""
+    """Return the counts by document name."""
     counts: list[ImportCount] = []
-    with suppress(NotFound):
-        for start in range(0, len(names), limits.IMPORT_FILES_MAX):
-            batch = list(names[start : start + limits.IMPORT_FILES_MAX])
-            counts += (await call(CountImports(names=batch, project=project))).documents
+    for start in range(0, len(names), limits.IMPORT_FILES_MAX):
+        batch = list(names[start : start + limits.IMPORT_FILES_MAX])
+        counts += (await call(CountImports(names=batch, project=project))).documents
     return {count.name: count for count in counts}
 
 

@@ -127,7 +127,7 @@ async def _ask_for_stamp(call: FollowedCall) -> None:
         call.settings.is_connection or sources.locate_folder(call.settings).exists()
     ):
         return
-    with suppress(CortexError):  # an older server has no record, and the read itself reports an outage
+    with suppress(CortexError):  # the read itself reports an outage
         record = await call.backend.send(ReadFollowed(detail="stamp", project=project))
         await asyncio.to_thread(adoption.notice_stamp, call.settings, project, call.folder, record.stamp)
 

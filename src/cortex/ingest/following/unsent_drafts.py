@@ -119,7 +119,7 @@ async def _check_team_files(
     if not await ctx.database.read(has_unsent):
         return
     remote = read_agreed_remote(source)
-    with suppress(NotFound, Forbidden):  # an older hub, a limited API key, or a clone that is gone
+    with suppress(NotFound, Forbidden):  # a limited API key, or a clone that is gone
         for version in (await ask_hub(ReadTeamMemory(repository=remote.repository, project=source.project))).versions:
             if version.repository == remote.repository and await asyncio.to_thread(is_behind, version):
                 raise Conflict(
@@ -153,7 +153,7 @@ def _read_unsent(
 async def _select_unopposed(ask_hub: Run, source: FollowedSource, root: Path, names: list[str]) -> list[str]:
     """Return the documents that no other clone can have replaced or deleted on the hub."""
     repository = publication.name_version(source, root)
-    with suppress(NotFound, Forbidden):  # an older hub, or a project that the hub's API key does not cover
+    with suppress(Forbidden):  # a project that the hub's API key does not cover
         memory = await ask_hub(ReadTeamMemory(repository=repository, project=source.project))
         if all(version.repository != repository for version in memory.versions):
             counts = await shared_versions.count_imports(ask_hub, source.project, names)

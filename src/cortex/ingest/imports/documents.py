@@ -17,7 +17,7 @@ from cortex.memory.gate.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
-from cortex.ops.operation import Access, Cli, Order, Private, Remote, Request, Steps, operation
+from cortex.ops.operation import Access, Cli, Order, Private, Request, Steps, operation
 
 
 class ImportedDocument(Result, frozen=True, kw_only=True):
@@ -192,7 +192,6 @@ def make_unfollowed_error(name: str) -> NotFound:
     access=Access(confined=True, publishes=True),
     steps=Steps(following="end_documents"),
     private=Private(route="end_documents"),
-    remote=Remote(on_client="end_documents"),
 )
 async def end_documents(ctx: Context, request: EndDocuments) -> ImportedDocuments:
     """Mark the facts from imported documents as no longer true, and stop following them.

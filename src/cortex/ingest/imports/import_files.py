@@ -1,7 +1,7 @@
 """The operation that imports files: exports of other memories, documents, conversations and Cortex 4 databases."""
 
 import asyncio
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
@@ -23,7 +23,7 @@ from cortex.ingest.imports.commit_fence import fence_writes
 from cortex.ingest.imports.import_private import FileRouter
 from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped
 from cortex.ingest.imports.memory_access import run_import
-from cortex.ingest.imports.renamed_folders import build_folder_naming, find_own_prefix, refuse_second_names
+from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_second_names
 from cortex.memory.projects import first_share, projects
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -76,7 +76,7 @@ async def import_files(ctx: Context, request: ImportFiles) -> ImportReport:
     shared = await ctx.database.read(first_share.list_shared) if is_device_owner(ctx) else None
     target = _LocalTarget(ctx, project, request)
     call = None if is_user_project(project) or ctx.settings.postgres_url else ctx.call
-    report = await run_import(request, target, naming, await target.name_uploads(), call)
+    report = await run_import(request, target, naming, ctx.called, call)
     if request.dry_run:
         return report
     if shared is not None:
@@ -166,17 +166,6 @@ class _LocalTarget:
             failure = f"cannot import the review decisions: {error}"
             reports[-1] = structs.replace(reports[-1], error=reports[-1].error or failure)
         return reports
-
-    async def name_uploads(self) -> Mapping[str, str]:
-        """Name the uploaded files. To an older client, a renamed project is no longer its repository's own."""
-        names = self._ctx.called
-        if not any(":" in name for name in names.values()):
-            return names
-        prefix = await self._ctx.database.read(partial(find_own_prefix, project=self._project))
-        if not prefix or any(name.startswith(prefix) for name in await self.list_documents()):
-            return names
-        self._blames = {name.removeprefix(prefix): blame for name, blame in self._blames.items()}
-        return {path: name.removeprefix(prefix) for path, name in names.items()}
 
     async def find_names(self, names: Sequence[str]) -> set[str]:
         def read(tx: Tx) -> set[str]:

@@ -8,12 +8,10 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base.request_base import Run
-from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+from cortex.errors import Conflict, Forbidden, Unavailable
 from cortex.ingest.imports.documents import list_all
 from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ingest.imports.memory_access import IMPORT_ADAPTER
-from cortex.memory.projects import projects
 from cortex.memory.projects.project_location import locate_project
 from cortex.settings import (
     REPOSITORY_FILE,
@@ -26,8 +24,6 @@ from cortex.settings import (
     project_detection,
 )
 from cortex.settings.document_naming import NamingContext
-
-_HAS_FACT_BEFORE = "SELECT 1 FROM transactions WHERE kind = 'fact' AND project = ? AND ts < ? LIMIT 1"
 
 
 def build_folder_naming(settings: Settings, folder: Path, project: str, *, shared: bool) -> NamingContext:
@@ -44,18 +40,6 @@ def build_folder_naming(settings: Settings, folder: Path, project: str, *, share
     return naming
 
 
-def find_own_prefix(tx: Tx, project: str) -> str:
-    """Return the name prefix of a clone that still has the project's first name. After a merge, there is none."""
-    renames = [rename for rename in projects.list_renames(tx) if rename.new == project and not rename.is_reused]
-    if not renames:
-        return ""
-    first = renames[0]
-    later_names = {project, *(rename.old for rename in renames)} - {first.old}
-    if any(query_value(tx, _HAS_FACT_BEFORE, (name, first.at)) for name in later_names):
-        return ""
-    return f"{first.old}:"
-
-
 async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingContext) -> None:
     """Raise Conflict if the project may have a folder's files under the names that they had before a rename.
 
@@ -70,8 +54,8 @@ async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingCon
 
     try:
         renames = (await call(ListProjects(renamed=True))).renames
-    except Forbidden, Invalid, Unavailable:
-        return  # An older server lists no renames, and a private import must work while the server is down.
+    except Forbidden, Unavailable:
+        return  # A private import must work while the server is down.
     former = {rename.old for rename in renames if rename.new == naming.project}
     for root, own in roots.items():
         if own in former:

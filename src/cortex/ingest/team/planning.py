@@ -255,7 +255,7 @@ class TeamPlan:
             self.revised += bool(edits)
 
     def _find_origin(self, statement: FileGroup) -> TextOrigin | None:
-        """Return the origin of a statement's oldest file. Older clients send none."""
+        """Return the origin of a statement's oldest file."""
         origins = filter(None, (self._origins.get(file.id) for file in statement.files))
         origin = min(origins, key=lambda one: one.micros, default=None)
         return origin and structs.replace(origin, author=sanitize_label(origin.author))

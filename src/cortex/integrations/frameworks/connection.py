@@ -110,10 +110,7 @@ class AdapterConnection:
         """List the facts that a delete covers. An erasing delete also covers those that a plain one retracted."""
         facts = await self.list_all(structs.replace(request, every=True))
         if self.erase:
-            try:
-                facts += await self.list_all(structs.replace(request, retracted=True))
-            except Invalid:
-                logger.warning("values that were deleted earlier are not erased: the server is too old to list them")
+            facts += await self.list_all(structs.replace(request, retracted=True))
         return facts
 
     async def find_current(self, project: str, key: str, kind: str) -> Fact | None:

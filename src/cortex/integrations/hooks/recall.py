@@ -346,14 +346,10 @@ def answer_prompt(event: Event, config: Settings) -> list[str]:
         checked = corrections.check_locally(files, state.received)
         included = files.list_included(project) if checked.corrections else ()
         prompt = terms.drop_own_address(prompt, project)
-        query = HookQuery(project=project, prompt=prompt, loosely=loosely)
-        if state.older_server != config.url:
-            asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}
-            query = structs.replace(query, received=asked)
+        asked = {now_id: state.received[fact_id].recorded_at for fact_id, now_id in checked.elsewhere.items()}
+        query = HookQuery(project=project, prompt=prompt, loosely=loosely, received=asked)
         found = _select(files, event, query) if prompt else _ask_for_corrections(config, query)
-        if config.url is not None and (prompt or query.received) and RUN.get().outage is None:
-            _note_server_age(config.url, event, state, is_older=found.corrections is None)
-        changes = [each.label_included(included) for each in add_remote(checked, found.corrections or [])]
+        changes = [each.label_included(included) for each in add_remote(checked, found.corrections)]
         notices = _deliver_corrections(config, event, project, state.received, changes)
         room = config.recall_prompt_tokens - sum(map(token_count.count, notices))
         may_point = not event.subagent and state.pointer_replies < POINTER_REPLIES_MAX and room >= POINTER_TOKENS_MAX
@@ -388,13 +384,6 @@ def _ask_for_corrections(config: Settings, query: HookQuery) -> HookFacts:
     from cortex.integrations.hooks import recall_from_node  # only a server's client needs it
 
     return recall_from_node.select_shared_facts(config, query)
-
-
-def _note_server_age(url: str, event: Event, known: sessions.Session, *, is_older: bool) -> None:
-    """Remember a server that rejects `received`, so that later prompts need only one request."""
-    if is_older != (known.older_server == url):
-        with sessions.open_session_state(settings.home(), event.context) as state:
-            state.older_server = url if is_older else ""
 
 
 def _deliver_corrections(
@@ -591,7 +580,7 @@ def _select(files: HookFiles, event: Event, query: HookQuery) -> HookFacts:
     query = structs.replace(query, without_documents=tuple(loaded.documents), without_tag=own_tag)
     query = structs.replace(query, folder=find_subfolder(event.folder))
     found = _ask_memory(files, query)
-    # The query leaves out only private notes, and an older local server ignores the tag.
+    # The query leaves out only private notes.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
     facts = [fact for fact in found.facts if not loaded.contain(fact)]
     if objected := [section for section in found.loaded if section.objection and loaded.contain(section)]:

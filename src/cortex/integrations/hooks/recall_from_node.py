@@ -9,16 +9,13 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import limits, outgoing, urls
-from cortex.base.rule_scopes import Viewpoint, extract_words
 from cortex.base.system import http_post
 from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
-from cortex.errors import CortexError, Invalid, NotFound, Unavailable
+from cortex.errors import CortexError, Unavailable
 from cortex.integrations.hooks import error_log, events, hanging_servers, server_history
 from cortex.memory.activity.events import name_hook_session
-from cortex.memory.gate import scopes
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
-from cortex.memory.recall.briefings import Briefing, restore_fact
 from cortex.ops.client import responses
 from cortex.server.headers import HEADS, HOOK
 from cortex.server.node_file import NodeAddress
@@ -44,7 +41,7 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
         try:
             selected = select_facts(settings, query, None)
         except CortexError as error:
-            if is_optional or (query.anchored and isinstance(error, Invalid)):  # an older server has no anchors
+            if is_optional:
                 raise
             error_log.write_line(settings.home, f"the shared facts were left out: {error.message}")
             run.outage = error
@@ -67,41 +64,7 @@ def _omit_other_projects(settings: Settings, query: HookQuery) -> HookQuery:
 
 def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
     """Query the `local` server, or else the configured one. Raises a CortexError if the request fails."""
-    selected = _ask_server(settings, query, local)
-    if query.anchored:
-        return selected
-    # An older server, which labels no rule, also returns the rules of other folders.
-    viewpoint = Viewpoint(query.folder, extract_words(query.prompt or ""))
-    facts = [
-        fact
-        for fact in selected.facts
-        if scopes.describe_scope(fact) or scopes.measure_distance(fact, viewpoint) <= viewpoint.distance_max
-    ]
-    return structs.replace(selected, facts=facts)
-
-
-def _ask_server(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
-    try:
-        return _post(settings, local, query.project, "hook-facts", query, HookFacts)
-    except Invalid:
-        if query.received:  # an older server rejects it
-            return _ask_server(settings, structs.replace(query, received={}), local)
-        if query.named:  # an older server rejects it
-            return _ask_server(settings, structs.replace(query, named=()), local)
-        if query.raw_scores or query.without_tag:  # an older server rejects both
-            return _ask_server(settings, structs.replace(query, raw_scores=False, without_tag=None), local)
-        if not query.loosely:
-            raise
-        return _ask_server(settings, structs.replace(query, loosely=False), local)  # an older server rejects `loosely`
-    except NotFound:
-        if query.prompt is not None:
-            raise
-    # An older server lacks this route, but can still return a briefing.
-    recalled = _post(settings, local, query.project, "recall", {"max_tokens": query.max_tokens}, Briefing).facts
-    return HookFacts(
-        facts=[restore_fact(fact) for fact in recalled],
-        unvouched=[fact.id for fact in recalled if not fact.vouched],
-    )
+    return _post(settings, local, query.project, "hook-facts", query, HookFacts)
 
 
 class _ReviewQuery(msgspec.Struct):
@@ -109,13 +72,11 @@ class _ReviewQuery(msgspec.Struct):
 
 
 class _ReviewCount(msgspec.Struct):
-    waiting: int
-    pending: int | None = None  # an older server lacks it
+    pending: int
 
 
 def count_review(settings: Settings, project: str) -> int:
-    count = _post(settings, None, project, "review", _ReviewQuery(), _ReviewCount)
-    return count.waiting if count.pending is None else count.pending
+    return _post(settings, None, project, "review", _ReviewQuery(), _ReviewCount).pending
 
 
 def _is_optional(settings: Settings, body: object) -> bool:
@@ -128,12 +89,12 @@ def _is_optional(settings: Settings, body: object) -> bool:
 def _post[T](settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, kind: type[T]) -> T:
     if local is not None:
         response = _send(settings, local, project, route, body, LOCAL_NODE_SECONDS)
-        return _read_response(settings, local.url, route, response, kind)
+        return _read_response(settings, local.url, response, kind)
     assert settings.url is not None, "a server URL is required"
     run = events.RUN.get()
     is_optional = _is_optional(settings, body)
     if settings.url not in run.admitted and not hanging_servers.claim_attempt(settings):
-        return _read_response(settings, settings.url, route, http_post.HttpFailure("slow"), kind)
+        return _read_response(settings, settings.url, http_post.HttpFailure("slow"), kind)
     run.admitted.add(settings.url)
     sent_at = time.monotonic()
     seconds = ANCHORED_SECONDS
@@ -148,7 +109,7 @@ def _post[T](settings: Settings, local: NodeAddress | None, project: str, route:
         hanging_servers.record_hang(settings)
     if settings.is_connection and isinstance(response, http_post.HttpReply) and response.header:
         server_history.note_heads(settings, response.header)
-    return _read_response(settings, settings.url, route, response, kind)
+    return _read_response(settings, settings.url, response, kind)
 
 
 def _send_authorized(
@@ -200,7 +161,7 @@ def _send(
 
 
 def _describe_hook(project: str) -> dict[str, str]:
-    """Name the client and its session in a header, which an older server ignores."""
+    """Name the client and its session, for the server's record of sent facts."""
     run = events.RUN.get(None)
     if run is None or (event := run.event) is None:
         return {}
@@ -210,7 +171,7 @@ def _describe_hook(project: str) -> dict[str, str]:
 
 
 def _read_response[T](
-    settings: Settings, url: str, route: str, response: http_post.HttpReply | http_post.HttpFailure, kind: type[T]
+    settings: Settings, url: str, response: http_post.HttpReply | http_post.HttpFailure, kind: type[T]
 ) -> T:
     host = str(urls.parse_host(url))
     hint = "check the network and that the server is running"
@@ -227,12 +188,8 @@ def _read_response[T](
         raise headers.make_rejection_error(settings, host, f"{credential} has expired or is not valid")
     if response.status == 403:
         raise headers.make_rejection_error(settings, host, f"{credential} may not read this project")
-    if response.status == 404:
-        raise NotFound(f"{host} has no /v1/{route}: it may run an earlier version", "upgrade and restart the server")
-    if response.status in {400, 422}:
-        raise Invalid(
-            f"{host} refused the hook's request: {response.format_body_excerpt()}", "upgrade and restart the server"
-        )
-    if response.status != 200:
+    if response.status >= 429:
         raise Unavailable(f"{host} responded with status {response.status}", hint)
+    if response.status != 200:
+        raise responses.decode_error(response.status, response.body, host)
     return responses.decode_result(response.status, response.body, kind, host)

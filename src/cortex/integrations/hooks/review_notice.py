@@ -72,7 +72,7 @@ def _count_waiting(files: HookFiles, project: str) -> int:
     if config.url is not None:
         from cortex.integrations.hooks import recall_from_node  # importing it takes longer than reading a database
 
-        with suppress(CortexError):  # the server is slow, or too old to have a review queue
+        with suppress(CortexError):  # the server is slow or away
             count = recall_from_node.count_review(config, project)
     with files.read_sources(HookQuery(project=project)) as reading:
         if reading is None:

@@ -54,7 +54,6 @@ from cortex.memory.projects import private_record
 from cortex.memory.sessions import kept_sessions, recent_sessions, session_turns
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.ops.episodes.messages import DrawPatterns
-from cortex.ops.facts.projects import ListProjects
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
 from cortex.ops.facts.write_guard import is_database_shared
@@ -381,20 +380,10 @@ async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]
         app.close()
 
 
-async def _read_key_agent(node: Client) -> str | None:
-    try:
-        return (await node.call(ReadKeyInfo())).agent
-    except Unavailable as error:
-        if error.reason != "unsupported_operation":
-            raise
-    await node.call(ListProjects())  # an older server only refuses a wrong name
-    return None
-
-
 async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
     try:
         async with Client(config, folder, face="cli") as node:
-            return structs.replace(config, agent=await _read_key_agent(node) or config.agent)
+            return structs.replace(config, agent=(await node.call(ReadKeyInfo())).agent or config.agent)
     except Forbidden:
         # The API key belongs to another agent, or this agent has its own keys. Without a name, the server uses the
         # key's agent.
@@ -405,6 +394,6 @@ async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:
             async with Client(config, folder, face="cli") as node:
                 return structs.replace(config, agent=(await node.call(ReadHubInfo())).agent)
     except CortexError as error:
-        if error.reason != "outage":  # A private episode is saved without the server, and a shared one fails later.
+        if not error.is_outage:  # A private episode is saved without the server, and a shared one fails later.
             raise
     return config

@@ -84,8 +84,6 @@ class Session(Struct):
     corrected: dict[str, Received] = {}
     # The time up to which the activity record was searched for the session's tool calls.
     tools_read_at: str = ""
-    # The URL of a server that reports no corrections.
-    older_server: str = ""
     # The folder in which it began, its repository's main working tree, and the other repositories that it wrote in.
     folders: list[str] = []
 

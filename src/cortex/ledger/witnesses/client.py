@@ -250,6 +250,7 @@ def _make_rollback_error(target: WitnessTarget, seen: int, size: int) -> Conflic
     return Conflict(
         f"ROLLBACK: {_describe_witness(target)} has seen {seen} leaves of this log, but the log has only {size}",
         "the log lost leaves, or an old copy of it is in use; verify it",
+        reason="rollback",
     )
 
 
@@ -257,6 +258,7 @@ def _make_split_view_error(target: WitnessTarget, size: int) -> Conflict:
     return Conflict(
         f"SPLIT_VIEW: {_describe_witness(target)} has seen a different root over {size} leaves",
         "two histories exist; keep both checkpoints and verify the log",
+        reason="split_view",
     )
 
 
@@ -265,4 +267,5 @@ def _make_rewrite_error(target: WitnessTarget, seen: int, size: int, why: str) -
         f"HISTORY_REWRITTEN: {_describe_witness(target)} has seen {seen} leaves that are not a prefix of the current"
         f" {size} ({why})",
         "earlier leaves were changed; keep both checkpoints and verify the log",
+        reason="history_rewritten",
     )

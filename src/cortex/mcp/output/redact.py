@@ -48,7 +48,7 @@ def redact_error(failure: CortexError, settings: Settings) -> CortexError:
     key = re.compile(rf"(?:{key_path})[.\w]*")
     failure.message = key.sub("the file of the admin key", failure.message)
     failure.hint = key.sub("the file of the admin key", failure.hint)
-    for words in (refuse_secrets.TO_ALLOW, refuse_secrets.TO_ALLOW_OLD, projects.TO_JOIN):
+    for words in (refuse_secrets.TO_ALLOW, projects.TO_JOIN):
         failure.hint = failure.hint.replace(words, "")
     if _COMMANDS.search(failure.hint):
         failure.hint = "ask a person: this needs a command that models must not run"

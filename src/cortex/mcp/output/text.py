@@ -13,7 +13,6 @@ from cortex.dispatch.catalog import find_output
 from cortex.mcp.output import hits
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.gate import labels
 from cortex.memory.model import (
     CONFIRMS_NOTE,
     NAMED_FIELDS,
@@ -170,10 +169,7 @@ def _format_changed(fact: ChangedFact, now: datetime) -> list[str]:
 
 def _format_nearby(other: NearbyFact | ChainFact, fact: Fact) -> str:
     where = "" if other.project == fact.project else f" in {format_label(other.project)}"
-    caveats = other.caveats
-    if isinstance(other, NearbyFact) and other.proposed and not caveats:  # an older server sends only this field
-        caveats = [labels.describe("proposed")]
-    return f"[{shorten_id(other.id)}{where}{format_caveats(caveats)}] {quote_lines(other.content)}"
+    return f"[{shorten_id(other.id)}{where}{format_caveats(other.caveats)}] {quote_lines(other.content)}"
 
 
 def _format_page(page: FactPage, now: datetime) -> list[str]:

@@ -17,7 +17,7 @@ from cortex.app import App
 from cortex.base import metrics
 from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable
 from cortex.mcp.calling import Calling
-from cortex.mcp.connection import CONNECTION_HEADER, KEEP_HEADER, identify_remote
+from cortex.mcp.connection import CONNECTION_HEADER, identify_remote
 from cortex.mcp.initialize import STATELESS_VERSION
 from cortex.mcp.lists import list_offered_presets
 from cortex.mcp.project import ProjectResolver
@@ -135,7 +135,6 @@ class ApiKeyAuthenticator:
                 headers.get(CONNECTION_HEADER, ""),
                 is_owner=admitted.grant.key is None,
                 is_lasting=headers.get("mcp-protocol-version", "").strip() != STATELESS_VERSION,
-                keeps=headers.get(KEEP_HEADER) != "off",
             )
             if incoming.stateless_connection is not None:
                 connection = connection._replace(id=incoming.stateless_connection)

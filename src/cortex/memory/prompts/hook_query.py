@@ -44,7 +44,7 @@ class HookQuery(Struct, frozen=True, kw_only=True, omit_defaults=True):
 class TermCounts(Result, frozen=True):
     """The number of facts, and the number that contain each term of a prompt.
 
-    `stored` leaves out the sections of documents, and `sections` is their number. An older server sends neither.
+    `stored` leaves out the sections of documents, and `sections` is their number.
     """
 
     size: int
@@ -110,7 +110,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     `aliases` are the project's former names, under which a client may still have private facts.
     For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents, and
     `waiting_proposals` is the number of proposals that the caller, as a maintainer, has to decide.
-    `corrections` are the changes to the `received` facts. An older server does not send the field.
+    `corrections` are the changes to the `received` facts.
     """
 
     passages: dict[str, str] = {}
@@ -121,7 +121,7 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     aliases: list[str] = []
     followed_stamp: str | None = None
     waiting_proposals: int = 0
-    corrections: list[Correction] | None = None
+    corrections: list[Correction] = []
 
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}

@@ -59,7 +59,7 @@ def find_relevant(
     candidates = [match for match in (*worded, *offered) if match.score >= words_min]
     ordered = _order_matches(candidates, meant.matches if meant else [])
     others = [match for match in unscored if not ranks.is_episode(match.fact)]
-    if remote.scores is None:  # an older server: keep its selection and its order
+    if remote.scores is None:  # no raw scores were asked for, so keep the server's order
         ordered = list(heapq.merge(others, ordered, key=lambda match: -match.score))
     matched = arranging.prepare_matches(sources, view, [match.fact for match in ordered], remote)
     lasting, passing = fading.split_faded(sources, view, matched)

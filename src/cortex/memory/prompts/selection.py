@@ -61,7 +61,7 @@ def select_facts(
 
 
 def _add_matches(selected: HookFacts, others: HookFacts) -> HookFacts:
-    """Add the passages and note parts of included facts. An older client shows only the facts that have scores."""
+    """Add the passages and note parts of included facts. A client ranks only the facts that have scores."""
     scores = selected.scores
     if scores is not None:
         texts = {fact.id: others.passages.get(fact.id, fact.content) for fact in others.facts}

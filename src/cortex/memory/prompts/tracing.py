@@ -102,7 +102,7 @@ class FactTracer:
     def _explain_doubt(self, tx: Tx, fact: Fact) -> CorrectionReason | None:
         if is_resolved_false(fact):
             return "false"
-        # Older clients know no other reason. A copy's label came with it, so that is no news.
+        # A copy's label came with it, so that is no news.
         states = set(label_pattern(tx, fact).states) - {"unbriefed copy"}
         is_doubted = fact.verdict == "disputed" or not states.isdisjoint(WITHHELD["told"])
         if is_doubted and not read_visible(self._sources, self._view, [fact.id]):

@@ -18,7 +18,7 @@ from cortex.memory.updates.reading import Source
 class Arrangement(Result, frozen=True, kw_only=True):
     """Facts in display order.
 
-    `later` maps a fact's id to the id of the later fact that may update it. An older server may list several.
+    `later` maps a fact's id to the id of the later fact that may update it.
     `repeats` maps a fact's id to the number of omitted facts that say the same.
     """
 

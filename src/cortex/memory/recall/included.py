@@ -45,7 +45,7 @@ def append_selection[S: Selection](own: S, included: Selection) -> S:
 def select_essentials(
     own: Sequence[FactSource], sources: Sequence[FactSource], view: TimeView, chosen: Selection, max_tokens: int
 ) -> Selection:
-    """Select as many included facts as a briefing without a query has room for. An older client shows all of them."""
+    """Select as many included facts as a briefing without a query has room for."""
     used = estimate_tokens(chosen.facts) + token_count.count("".join(chosen.notes))
     room = int(max(shares.INCLUDED_SHARE * max_tokens, max_tokens - used))
     candidates = essentials.select_essentials(sources, view, max_tokens=room)
@@ -100,7 +100,7 @@ def label_matches[S: Selection](own: Sequence[FactSource], view: TimeView, match
 
 
 def drop_anchors(fact: Fact) -> Fact:
-    """Remove the anchors, which an older client would look for in the including repository."""
+    """Remove the anchors, which refer to the included project's repository."""
     return structs.replace(fact, meta=stored.strip_records(fact.meta))
 
 

@@ -1,4 +1,4 @@
-"""The review cases of a reviewed project's proposals. They have a kind that older clients can decode and decide."""
+"""The review cases of a reviewed project's proposals."""
 
 from collections.abc import Iterable, Iterator
 

@@ -259,7 +259,7 @@ def add_lifts(fused: list[Fused], lifts: Mapping[int, float]) -> list[Fused]:
 
 
 def weigh_unscored(phrase: TimePhrase, fact: Fact, fit: float) -> float:
-    """Add the period bonus to the score by which hits are merged with those of an older server."""
+    """Add the period bonus to the score by which hits are merged with a server's unscored hits."""
     bonus = _choose_dated_bonus(phrase) * phrase.covers(fact.valid_from)
     if mentions_time(phrase, fact.content):
         bonus = max(bonus, _choose_named_bonus(phrase))

@@ -46,7 +46,7 @@ class Hit(Result, frozen=True, kw_only=True):
 
 
 class ServerMatches(Struct, frozen=True):
-    """A server's hits in its own order, and their raw scores. An older server sends no `candidates`."""
+    """A server's hits in its own order, and their raw scores. `candidates` is None if they cannot be compared."""
 
     hits: list[Hit]
     close: bool

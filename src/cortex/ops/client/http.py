@@ -14,7 +14,7 @@ from cortex.ops import file_fields
 from cortex.ops.client.screening import screen_fields
 from cortex.ops.operation import Operation, encode_custom
 
-# A longer filter goes in a body. A short one keeps the usual route, where an older server names the unknown field.
+# A longer filter goes in a body. A short one keeps the usual route, whose responses can be cached.
 URL_FILTER_BYTES_MAX = 1_000
 
 _fields_of = cache(structs.fields)
@@ -42,8 +42,6 @@ def to_http(operation: Operation, request: Struct, project: str = "") -> HttpCal
     fields = {name: value for name, value in plain.items() if value is not None}
     if operation.order != "home":  # A server's own workspace needs its files as they are.
         screen_fields(fields, project, for_application="prefix" in request.__struct_fields__)
-    if operation.effect == "read" and fields.get("meta") == {}:
-        del fields["meta"]  # An older server would refuse even an empty filter.
     method, _, path = _choose_route(operation, fields).partition(" ")
     for name in [name for name in fields if f"{{{name}}}" in path]:
         path = path.replace(f"{{{name}}}", _quote_segment(str(fields.pop(name))))
@@ -51,7 +49,7 @@ def to_http(operation: Operation, request: Struct, project: str = "") -> HttpCal
 
 
 def _drop_defaults(value: object, plain: Any) -> Any:
-    """Remove default-valued fields from `plain`, because an older server rejects fields that it does not know."""
+    """Remove default-valued fields from `plain`, which keeps requests short and lets the server fill them in."""
     if isinstance(value, list):
         return list(map(_drop_defaults, value, plain, strict=False))
     if not (isinstance(value, Struct) and isinstance(plain, dict)):

@@ -6,9 +6,9 @@ from typing import cast
 import msgspec
 from msgspec import Struct
 
+from cortex.base.protocol import PROTOCOL, UNNUMBERED, make_mismatch_error
 from cortex.base.version import __version__
 from cortex.errors import BY_KIND, CortexError, Reason, TooLarge, Unavailable
-from cortex.ops.client import older_errors
 
 # Everything that msgspec raises for malformed JSON.
 JSON_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
@@ -18,6 +18,13 @@ UPLOAD_BYTES_MIN = 32 << 10
 DROPPED_UPLOAD_HINT = "a proxy may have closed the connection because the request exceeds its size limit"
 
 _GATEWAY_STATUSES = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
+# The statuses of a refusal for the protocol. A server without a number finds fault with the route or the project.
+_MISMATCH_STATUSES = (
+    HTTPStatus.BAD_REQUEST,
+    HTTPStatus.NOT_FOUND,
+    HTTPStatus.METHOD_NOT_ALLOWED,
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE,
+)
 _VERSION_HINT = "use the same version on both sides"
 
 
@@ -27,6 +34,7 @@ class Problem(Struct):
     hint: str = ""
     retry_after_ms: int | None = None
     reason: str | None = None  # a newer server may have more codes
+    protocol: int = UNNUMBERED
 
 
 # Built at import, because threads must not be first to analyse a type at the same time.
@@ -46,13 +54,13 @@ def decode_error(status: int, body: bytes, place: str) -> CortexError:
     problem = decode_problem(body)
     if problem is None:
         return make_proxy_error(status, place)
+    if problem.protocol != PROTOCOL and status in _MISMATCH_STATUSES:
+        return make_mismatch_error("this machine", place, problem.protocol)
     if problem.kind not in BY_KIND:
         message = f"{place} reports an error that Cortex {__version__} does not know: {problem.detail}"
         return Unavailable(message, _VERSION_HINT, reason="outage")
     error = BY_KIND[problem.kind](problem.detail, problem.hint, problem.retry_after_ms)
-    error.reason = cast("Reason | None", problem.reason) or older_errors.infer_reason(problem.detail)
-    if older_errors.rejects_any_field(error):  # the client has validated the request
-        error.hint = f"{place} runs an older Cortex: upgrade it, or leave the field out"
+    error.reason = cast("Reason | None", problem.reason)
     return error
 
 

@@ -1,14 +1,13 @@
 """Removes a forgotten lesson from the episode that quotes it."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 
 from msgspec import structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import query_value
-from cortex.errors import CortexError, Invalid
+from cortex.errors import CortexError
 from cortex.importers.transcripts.outcomes import find_former_lessons, find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts.lookup import PROJECT_OF_FACT
@@ -33,9 +32,8 @@ async def read_lessons(erasure: Erasure, private: LocalStore) -> dict[CapturedLe
     shared = erasure.stores.shared
     parts = [part for part in erasure.parts if part.store is shared]
     ids = {fact_id for part in parts for fact_id in part.ids}
-    lacks_ids = any(part.preview and part.preview.facts > len(part.ids) for part in parts)  # on an older server
     for link in await private.ctx.database.read(captured.list_shared_lessons):
-        if (lacks_ids or link.shared_id in ids) and (revisions := await read_revisions(shared, link.shared_id)):
+        if link.shared_id in ids and (revisions := await read_revisions(shared, link.shared_id)):
             project = revisions[-1].project
             text = await _find_first_wording(private.ctx, [private, shared], link, project, revisions[0].content)
             lessons[CapturedLesson(link.shared_id, project, link.session_key, text)] = link
@@ -105,9 +103,7 @@ async def _list_episodes(store: Store, project: str, key: str) -> list[Fact]:
     """List a session's episodes. The retracted ones come last, because they may be earlier versions of the others."""
     request = ListFacts(project=project, types=[kept_sessions.TYPE], key=key, every=True)
     page = await store.run(request)
-    with suppress(Invalid):  # an older server cannot list retracted facts
-        return [*page.facts, *(await store.run(structs.replace(request, retracted=True))).facts]
-    return page.facts
+    return [*page.facts, *(await store.run(structs.replace(request, retracted=True))).facts]
 
 
 async def _rewrite_episodes(erasure: Erasure, store: Store, project: str, key: str, lessons: list[str]) -> None:

@@ -83,7 +83,6 @@ class ErasureOutcome(Struct):
     # The note of a server's receipt is passed on unchanged. `quote_receipts` are those for its episodes.
     server_receipts: list[ForgetReceipt | ForgottenFacts] = []
     quote_receipts: list[ForgetReceipt] = []
-    has_older_server: bool = False
     is_repeated: bool = False
 
     # The ids of the erased statements, and those of them that the user did not select.
@@ -149,7 +148,6 @@ class ErasureOutcome(Struct):
             or self.uploads_left
             or self.gaps & {"server backups", "followed state", "activity", "log", "replica", "residue", "postgres"}
             or "search" in self.errors
-            or self.has_older_server
             or any(plan.former_places for plan in self.plans)
             or any(receipt.state == "erased" for receipt in (*self.server_receipts, *self.quote_receipts))
         )
@@ -303,11 +301,6 @@ def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:
 def _describe_server(outcome: ErasureOutcome) -> Iterator[str]:
     if outcome.local_copies:
         yield f"This includes the local copies from before the upload ({_format_ids(outcome.local_copies)})."
-    if outcome.has_older_server:
-        yield (
-            "The server runs an older Cortex, so earlier versions of the text may remain there, and may be current "
-            "again: upgrade it, then search for the text."
-        )
     yield from (receipt.note for receipt in outcome.server_receipts)
     copies = _merge(*(receipt.copies for receipt in outcome.server_receipts))
     if erased_since := sorted(set(copies).difference(_drop_erased(outcome, copies))):

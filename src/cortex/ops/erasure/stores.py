@@ -9,7 +9,7 @@ from msgspec import Struct, structs
 from cortex.base.ids import to_hex
 from cortex.base.request_base import Run
 from cortex.db.connect import Tx
-from cortex.errors import CortexError, Invalid, NotFound
+from cortex.errors import Invalid, NotFound
 from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.episodes.queries import find_citing_patterns
 from cortex.memory.erasure.erasure import Sample
@@ -30,7 +30,7 @@ from cortex.ops.facts import read, selection, write
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.facts.commands import Erased
 from cortex.ops.facts.hiding import hide_sources
-from cortex.ops.facts.read import FactHistory, ReadHistory
+from cortex.ops.facts.read import ReadHistory
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.operation import Request
@@ -218,18 +218,15 @@ class ServerStore(Struct, eq=False):
     settings: Settings
 
     async def plan_statement(self, name: str, role: Role) -> ServerPart:
-        history = None
         revisions = []
         with suppress(NotFound):  # the erasure reports it, or finds a remaining version
             history = await self.run(ReadHistory(id=name))
             revisions = [*history.revisions, *await self._read([version.id for version in history.versions])]
-        part = self._plan(ForgetFact(id=name), role, [fact.id for fact in revisions], revisions)
-        part.history = history
-        return part
+        return self._plan(ForgetFact(id=name), role, [fact.id for fact in revisions], revisions)
 
     async def plan_bulk(self, request: BulkErasure) -> ServerPart:
         preview = await self.run(structs.replace(request, yes=False, if_digest=None))
-        ids = preview.erased or [fact.id for fact in preview.newest]  # an older server names only the newest facts
+        ids = preview.erased
         # Reading takes a request for each fact, so a large selection is read only if its text may be on this machine.
         may_be_here = bool(preview.files or save_queue.list_entries(self.settings))
         revisions = []
@@ -262,7 +259,6 @@ class ServerPart(Struct):
     stored_at: str
     request: ErasureRequest
     entries: list[tuple[str, FilePart]]
-    history: FactHistory | None = None
     # The server's last response to a bulk request.
     result: ForgottenFacts | None = None
 
@@ -277,7 +273,6 @@ class ServerPart(Struct):
     async def erase(self, outcome: ErasureOutcome) -> None:
         result = await self.store.run(cast("Request[ForgetReceipt | ForgottenFacts]", self.request))
         if isinstance(result, ForgottenFacts):
-            outcome.has_older_server |= bool(result.facts and not result.erased)
             self.result = result
             self.record(outcome)
             return
@@ -287,10 +282,7 @@ class ServerPart(Struct):
             return
         if self.role == "selected":
             outcome.named = (result.id, Erased(revisions=result.revisions, entry=result.entry, at=result.erased_at))
-        if not result.erased:
-            outcome.has_older_server = True
-            await self._erase_versions(result.id, outcome)
-        outcome.erased += result.erased or [result.id]
+        outcome.erased += result.erased
         outcome.residue += result.residue
         outcome.server_receipts.append(result)
 
@@ -299,24 +291,6 @@ class ServerPart(Struct):
             outcome.erased += self.result.erased
             outcome.selections.append(self.preview)
             outcome.server_receipts.append(self.result)
-
-    async def _erase_versions(self, erased_id: str, outcome: ErasureOutcome) -> None:
-        """Erase the key's other values from the same file, because an older server erases only the named version."""
-        if self.history is None:
-            return
-        _, entry = self.entries[0]
-        files = set(entry.list_files())
-        # A key that the file's author chose can have several values, which are separate statements.
-        is_entry = str(entry.key).startswith(tuple(f"{name}#" for name in files))
-        copies = [value.id for value in self.history.slot if self.text.occurs_in(value.content)]
-        outcome.copies += copies
-        for fact_id in dict.fromkeys(one for one in copies if is_entry and one != erased_id):
-            with suppress(CortexError):  # the receipt names the facts that remain
-                first = (await self.store.run(ReadHistory(id=fact_id))).revisions[0]
-                if files.intersection(_to_entry(first).list_files()):
-                    await self.store.run(ForgetFact(id=fact_id))
-                    outcome.erased.append(fact_id)
-                    outcome.versions.append(fact_id)
 
 
 type Store = LocalStore | ServerStore

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import msgspec
 from msgspec import Meta
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
@@ -29,8 +29,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import audit_samples
 from cortex.ops.facts.audit_samples import AuditSample
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.server_facts import Server, fetch_facts, find_server
+from cortex.ops.facts.server_facts import Server, find_server
 from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, Tool, operation
 from cortex.ops.sources import Sources, open_sources
 from cortex.settings.project_detection import USER
@@ -182,10 +181,7 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     samples = await _read_local_samples(sources, filters, request, is_private_page=is_private_page)
     server = await find_server(ctx, None if request.all_projects else fields.project_name(ctx, request.project))
     if server is not None and not is_private_page:
-        remote = await _fetch_sample(ctx, server, request)
-        if remote is None:
-            return await _audit_with_old_server(server, request, audit_samples.join_samples(samples))
-        samples.insert(0, remote)
+        samples.insert(0, await _fetch_sample(ctx, server, request))
     # Each page of shared facts is compared with the private ones, but only the first page reports on those.
     reported = {each.id for sample in samples[1:] for each in sample.statements} if request.before else set()
     return await audit_sample(request, audit_samples.join_samples(samples), reported)
@@ -217,12 +213,9 @@ async def _read_local_samples(
     return samples
 
 
-async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> AuditSample | None:
-    """Fetch the facts that a server would audit. Return None if it is too old to send them."""
-    try:
-        report = await server(replace(request, sample=True))
-    except Invalid:
-        return None  # if the fault is in another field, the plain request reports it
+async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> AuditSample:
+    """Fetch the facts that a server would audit."""
+    report = await server(replace(request, sample=True))
     sample = msgspec.convert(report.sample, AuditSample)
     if not await ctx.database.read(has_private_user_project):
         return sample
@@ -230,32 +223,6 @@ async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> Au
     hidden = sum(each.believed for each in sample.statements if each.project == USER)
     visible = [each for each in sample.statements if each.project != USER]
     return replace(sample, statements=visible, total=sample.total - hidden)
-
-
-async def _audit_with_old_server(server: Server, request: AuditFacts, private: AuditSample) -> AuditReport:
-    """Add the findings about private facts to a server's own report. Its facts are compared with them by words."""
-    shared: AuditReport = await server(request)
-    if request.before is not None:
-        return replace(shared, next=shared.next or private.following)
-    listing = ListFacts(project=request.project, all_projects=request.all_projects)
-    page = await fetch_facts(server, listing, audit_samples.AUDIT_FACTS_MAX)
-    listed = [audit_samples.convert_listed(fact) for fact in page.facts if fact.project != USER]
-    sample = audit_samples.join_samples([AuditSample(statements=listed, now=private.now, total=0), private])
-    own = await audit_sample(request, sample, {each.id for each in listed})
-    projects = {project.name: project for project in shared.projects}
-    for project in own.projects:
-        projects[project.name] = _add_counts(project, projects.get(project.name))
-    return replace(
-        _add_counts(own, shared),
-        projects=[projects[name] for name in sorted(projects)],
-        findings=sorted([*shared.findings, *own.findings], key=lambda finding: finding.project),
-        next=shared.next or own.next,
-    )
-
-
-def _add_counts[Counts: (AuditReport, AuditedProject)](one: Counts, other: Counts | None) -> Counts:
-    counts = {name: value for name, value in asdict(one).items() if type(value) is int}
-    return replace(one, **{name: count + getattr(other, name, 0) for name, count in counts.items()})
 
 
 async def audit_sample(request: AuditFacts, sample: AuditSample, reported: Collection[str] = ()) -> AuditReport:

@@ -25,7 +25,7 @@ from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.scopes import read_scopes
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.model import Fact, get_git_state, is_resolved_false
+from cortex.memory.model import get_git_state, is_resolved_false
 from cortex.memory.sessions import captured
 from cortex.memory.statements.related_pairs import StoredVector
 from cortex.ops import refuse_secrets
@@ -124,12 +124,6 @@ async def _read_outdated(ctx: Context, filters: Filters, statements: Sequence[Au
         if changes := "; ".join(anchor.describe() for anchor in fact.anchors if anchor.is_outdated):
             outdated[fact.id] = f"its code changed: {changes}"
     return outdated
-
-
-def convert_listed(fact: Fact) -> AuditedText:
-    """Build the statement for a current fact that a server listed."""
-    revision = gated.Revision(row_id=0, fact=fact, holds=True, voted=False, apart=False)
-    return _convert_revision(revision, "", None)
 
 
 def find_row(tx: Tx, name: str, reach: ProjectAccess) -> int:

@@ -130,10 +130,10 @@ async def search_items(ctx: Context, request: SearchItems) -> ItemPage:
         return ItemPage(facts=[])
     wanted = request.to_fact_search()
     result = await search.run_query(ctx, wanted, OpenQuery(wanted, Sources((ctx,)), filters, None))
-    return build_ranked_page(request, result)
+    return _build_ranked_page(request, result)
 
 
-def build_ranked_page(request: SearchItems, result: search.SearchResult) -> ItemPage:
+def _build_ranked_page(request: SearchItems, result: search.SearchResult) -> ItemPage:
     """Return the hits that are matching items. An item may have changed since the filter selected it."""
     hits = {hit.fact.id: hit for hit in result.hits}
     scope = ItemScope(request.prefix, request.namespace)

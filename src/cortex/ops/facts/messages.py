@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.request_base import Instant
 from cortex.base.result import Result
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid
 from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.gate.labels import has_state
 from cortex.memory.messages import rules
@@ -66,16 +66,7 @@ async def add_messages(
         return added
     has_ids = any(MESSAGE_ID in (turn.meta or ()) for turn in turns.values())
     request = StoreFacts(facts=list(turns.values()), allow_secret=allow_secret, mask_secrets=True, skip_retries=has_ids)
-    try:
-        stored = await store(request)
-    except Invalid as error:
-        # An older server names the field that it lacks. Without `mask_secrets`, it would not number the turns either.
-        if "mask_secrets" in error.message:
-            raise Unavailable("the server's version of Cortex cannot add messages", "upgrade the server") from None
-        if "skip_retries" not in error.message:
-            raise
-        stored = await store(structs.replace(request, skip_retries=False))
-        added.notes.append("the server's version of Cortex stores a retried message again; upgrade the server")
+    stored = await store(request)
     for index, fact in zip(turns, stored.facts, strict=True):
         if has_state(fact, "forgotten"):
             skipped.append(SkippedMessage(index, rules.FORGOTTEN))

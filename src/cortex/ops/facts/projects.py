@@ -38,7 +38,7 @@ class ProjectSummary(Result, frozen=True, kw_only=True):
     name: str
     facts: int
     changed_at: str | None
-    current_facts: CurrentFacts = None
+    current_facts: CurrentFacts
     reviewed: bool = False
     includes: Annotated[list[str], Meta(description="The projects that it includes and the caller may read.")] = []
 
@@ -51,9 +51,7 @@ class RenamedProject(ProjectSummary, frozen=True, kw_only=True):
 
 def add_summaries[S: ProjectSummary](shared: S, private: ProjectSummary) -> S:
     """Add up a project's figures from both databases."""
-    current = None
-    if shared.current_facts is not None and private.current_facts is not None:
-        current = shared.current_facts + private.current_facts
+    current = shared.current_facts + private.current_facts
     changed_at = max(filter(None, (shared.changed_at, private.changed_at)), default=None)
     return structs.replace(shared, facts=shared.facts + private.facts, changed_at=changed_at, current_facts=current)
 

@@ -453,11 +453,6 @@ def _hash_request(request: ListFacts, names: tuple[str, ...] | None) -> str:
     """Return a short hash of the request's filters. A cursor is valid only with the same filters."""
     plain = structs.asdict(structs.replace(request, cursor=None, limit=1, as_of=None, known_at=None))
     del plain["since"], plain["until"]
-    if request.agent is None and not request.stale:  # keeps cursors compatible with older servers
-        del plain["agent"], plain["stale"]
-    for name in ("retracted", "meta", "project_prefix", "source"):
-        if not plain[name]:
-            del plain[name]
     plain["projects"] = names
     return hashlib.blake2b(repr(plain).encode(), digest_size=9).hexdigest()
 

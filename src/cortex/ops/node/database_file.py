@@ -24,7 +24,7 @@ from cortex.memory.gate import gated
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.status import LearningStatus, MessageLearning
-from cortex.memory.model import CurrentFacts, Unscrubbed
+from cortex.memory.model import Unscrubbed
 from cortex.memory.subscriptions.readers import Subscriber, list_subscribers
 from cortex.ops import fields
 from cortex.ops.activity.clients import list_clients
@@ -169,7 +169,7 @@ class Status(Result, frozen=True, kw_only=True):
     trouble: str | None
     votes_log: VotesFigures | None
     verified: list[LastRun]
-    current_facts: CurrentFacts = None
+    current_facts: Annotated[int | None, Meta(description="The number of current facts; null on PostgreSQL.")] = None
     suggestion: str | None = None
     hub: HubStatus | None = None
     workspaces: list[code_files.WorkspaceFigures] = []
@@ -184,7 +184,7 @@ class Status(Result, frozen=True, kw_only=True):
     clients: list[ClientActivity] = []
     last_activity_at: Annotated[str | None, Meta(description="The last change, or the last use by a client.")] = None
     review_waiting: Annotated[int, Meta(description="Items awaiting review in the current project.")] = 0
-    review_pending: Annotated[int | None, Meta(description="Those of them that need a decision.")] = None
+    review_pending: Annotated[int, Meta(description="Those of them that need a decision.")] = 0
     resident_pid: Annotated[int | None, Meta(description="The id of the resident process (command line only).")] = None
     subscriptions: list[SubscriptionState] = []
     subscribers: Annotated[list[Subscriber], Meta(description="Those who keep copies of projects.")] = []

@@ -21,8 +21,7 @@ async def read_status(both: BothFiles, request: ReadStatus) -> Status:
     shared = await both.shared(request)
     last = max(filter(None, (private.last_activity_at, shared.last_activity_at)), default=None)
     waiting = shared.review_waiting + private.review_waiting
-    # An older server does not say which items are optional.
-    pending = sum(one.review_waiting if one.review_pending is None else one.review_pending for one in (shared, private))
+    pending = shared.review_pending + private.review_pending
     learning = await both.ctx.database.read(lambda tx: read_learning_status(tx, both.settings, private.project))
     return structs.replace(
         shared,

@@ -28,7 +28,7 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
             raise Invalid("cannot leave out private facts: the project `user` is private", "omit --no-include-private")
         return await both.private(request)
     has_private = includes_private(request)
-    request = structs.replace(request, include_private=None)  # an older server rejects the field
+    request = structs.replace(request, include_private=None)  # each database exports only its own facts
     if not has_private:
         omitted = await _count_private(both, request)
         return structs.replace(await both.shared(request), omitted_private=omitted)
@@ -81,9 +81,7 @@ def _copy_lines(request: ExportFacts, parts: tuple[Path, Path], write: Callable[
     write(b"")  # Start the stream even if there are no facts.
     with parts[0].open("rb") as lines:
         if request.choose_format() == "csv":
-            header = lines.readline()
-            write(header)
-            private = private_labels.label_csv_rows(parts[1], header)
+            private = private_labels.label_csv_rows(parts[1])
         else:
             private = private_labels.label_json_lines(parts[1])
         for line in itertools.chain(lines, private):

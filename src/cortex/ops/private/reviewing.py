@@ -53,10 +53,9 @@ def _link_to_server(both: BothFiles) -> BothFiles:
 async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     """Merge both queues. Within each kind of item, the server's items come first."""
     cursors = (None, None) if request.before is None else request.before.partition(_SEPARATOR)[::2]
-    kinds = [kind for kind in request.kinds if kind != "unshared"]  # an older server would refuse that kind
     gone = await _omit_private(both, request.gone)
     requests = [
-        (both.shared, structs.replace(request, kinds=kinds, before=cursors[0], gone=gone)),
+        (both.shared, structs.replace(request, before=cursors[0], gone=gone)),
         (both.private, structs.replace(request, before=cursors[1])),
     ]
     summaries: list[ReviewQueue | None] = [
@@ -71,7 +70,7 @@ async def _list_queue(both: BothFiles, request: ListReview) -> ReviewQueue:
     pending = Counter[str]()
     for _, side, group in parts:
         totals[group.kind] += group.count
-        pending[group.kind] += group.count_pending()
+        pending[group.kind] += group.pending
         if request.kinds and group.kind not in request.kinds:
             continue
         if skip < group.count and len(items) < request.limit:

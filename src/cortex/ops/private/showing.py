@@ -54,6 +54,6 @@ async def _resolve_prefix(both: BothFiles, request: ShowFact) -> str:
             with suppress(NotFound):
                 matches.add((await run(request)).id)
         except CortexError as error:
-            if not (matches and error.reason == "outage"):
+            if not (matches and error.is_outage):
                 raise
     return require_one_match(request.id, sorted(matches))

@@ -144,7 +144,7 @@ def _note_private(fact: StoredFact) -> StoredFact:
 async def _store_shared(both: BothFiles, request: StoreFact) -> StoredFact:
     """Store a shared fact, and add the private ones that it resembles. A local store reads both databases itself."""
     try:
-        fact = _complete_audience(await both.shared(request))
+        fact = await both.shared(request)
     except Forbidden as error:
         if both.is_remote:
             error.hint += "; or keep the fact on this machine, with `private`"
@@ -154,11 +154,6 @@ async def _store_shared(both: BothFiles, request: StoreFact) -> StoredFact:
     visible = [other for other in fact.nearest if not both.is_hidden(other.project)]
     local = structs.replace(fact, compared_by=nearest.choose_method(both.ctx, fact.content))
     return structs.replace(await nearest.add_nearest(both.ctx, local, visible), compared_by=fact.compared_by)
-
-
-def _complete_audience(fact: StoredFact) -> StoredFact:
-    """Fill in the audience for an older server, which briefs everyone with every fact."""
-    return fact if fact.audience else structs.replace(fact, audience="shared")
 
 
 async def store_batch(both: BothFiles, request: StoreFacts) -> StoredFacts:
@@ -191,8 +186,7 @@ async def _check_replaced(both: BothFiles, facts: list[NewFact], *, is_private: 
 
 async def _store_together(both: BothFiles, request: StoreFacts, *, is_private: bool) -> StoredFacts:
     if not is_private:
-        batch = await both.shared(request)
-        return structs.replace(batch, facts=list(map(_complete_audience, batch.facts)))
+        return await both.shared(request)
     facts = request.facts
     if _keeps_preferences(both):
         facts = [await _inherit_mark(both, fact) for fact in facts]

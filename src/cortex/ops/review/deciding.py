@@ -13,7 +13,7 @@ from cortex.memory.review.cases import ReviewCase
 from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import StepKind
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Private, Remote, Serving, Steps, Tool, operation
+from cortex.ops.operation import Access, Private, Serving, Steps, Tool, operation
 from cortex.ops.review import listing
 from cortex.ops.review.actions import ACTION_NAMES, allows_bulk, list_actions
 from cortex.ops.review.changes import REVISING, CaseChanges, list_endorsed
@@ -46,7 +46,6 @@ from cortex.ops.votes.scoring import score_voters
     serving=Serving(slow=True),
     steps=Steps(repository="review_decision"),
     private=Private(route="review"),
-    remote=Remote(on_client="review"),
     example={"items": ["new-8c1d4f3a9c2e-5b07e1"], "action": "keep"},
 )
 async def decide(ctx: Context, request: DecideReview) -> ReviewOutcome:
@@ -125,7 +124,6 @@ def _explain_left(case: ReviewCase, action: ActionName) -> Invalid:
     serving=Serving(growing=True),
     steps=Steps(repository="review_decision"),
     private=Private(route="review"),
-    remote=Remote(on_client="review"),
     example={"items": ["junk-8c1d4f3a9c2e-5b07e1"], "action": "retract"},
 )
 async def propose(ctx: Context, request: ProposeReview) -> ReviewOutcome:

@@ -26,7 +26,7 @@ from cortex.memory.review.rows import FactRow, RowReader
 from cortex.ops import fields
 from cortex.ops.anchor_states import check_facts
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Private, Remote, Steps, Tool, operation
+from cortex.ops.operation import Access, Private, Steps, Tool, operation
 from cortex.ops.review.actions import ACTION_NAMES, TITLES, list_actions
 from cortex.ops.review.files import ReviewFiles, open_files
 from cortex.ops.review.model import (
@@ -57,7 +57,6 @@ from cortex.votes.log import get_log
     access=Access(confined=True),
     steps=Steps(follows_renames=True, repository="review_queue"),
     private=Private(route="review"),
-    remote=Remote(on_client="review"),
 )
 async def list_queue(ctx: Context, request: ListReview) -> ReviewQueue:
     """List the facts that a person should review, most harmful first.

@@ -36,10 +36,8 @@ ITEM_ID = re.compile(rf"({'|'.join(KINDS)})-([0-9a-f]{{12}})-[0-9a-f]{{6}}")
 ItemId = Annotated[
     str, Meta(description="The `id` of a review item. It changes when its facts change.", min_length=1, max_length=200)
 ]
-PendingCount = Annotated[
-    int | None, Meta(description="The number of items that need a decision. Null from an older server.")
-]
-VoteCount = Annotated[int | None, Meta(description="Votes of any weight. Null from a device or an older server.")]
+PendingCount = Annotated[int, Meta(description="The number of items that need a decision.")]
+VoteCount = Annotated[int | None, Meta(description="Votes of any weight. Null from a device.")]
 GoneNames = Annotated[
     dict[str, Annotated[list[Annotated[str, Meta(max_length=300)]], Meta(max_length=GONE_NAMES_MAX)]],
     Meta(
@@ -56,9 +54,7 @@ class ReviewAction(Result, frozen=True, kw_only=True):
     key: str
     label: str
     needs_text: bool = False
-    in_bulk: Annotated[
-        bool | None, Meta(description="False if a request for this action must name only this item.")
-    ] = None
+    in_bulk: Annotated[bool, Meta(description="False if a request for this action must name only this item.")] = True
 
 
 class ReviewFact(Result, frozen=True, kw_only=True):
@@ -104,11 +100,7 @@ class ReviewItem(Result, frozen=True, kw_only=True):
     contradictions: Annotated[list[Evidence], Meta(description="The evidence, if the objection is from a check.")] = []
 
     def allows_bulk(self, action: str) -> bool:
-        offered = next((one for one in self.actions if one.name == action), None)
-        if offered is None:
-            return False
-        # An older server does not say, and its pairs are guesses too.
-        return action != "replace" if offered.in_bulk is None else offered.in_bulk
+        return any(offered.name == action and offered.in_bulk for offered in self.actions)
 
     def explain_single_admission(self) -> str:
         return explain_single_admission(self.admission.votes_against if self.admission else None)
@@ -120,10 +112,7 @@ class ReviewGroup(Result, frozen=True, kw_only=True):
     kind: ReviewKind
     title: str
     count: int
-    pending: PendingCount = None
-
-    def count_pending(self) -> int:
-        return self.count if self.pending is None else self.pending
+    pending: PendingCount
 
 
 class ReviewQueue(Result, frozen=True, kw_only=True):
@@ -131,7 +120,7 @@ class ReviewQueue(Result, frozen=True, kw_only=True):
 
     items: list[ReviewItem]
     waiting: Annotated[int, Meta(description="The total number of items, on all pages.")]
-    pending: PendingCount = None
+    pending: PendingCount
     groups: list[ReviewGroup]
     older: Annotated[
         str | None, Meta(description="Pass it as `before` for older facts. Null if all facts were examined.")
@@ -149,13 +138,9 @@ class ReviewQueue(Result, frozen=True, kw_only=True):
     def exit_code(self) -> int:
         return 1 if self.incomplete else 0
 
-    def count_pending(self) -> int:
-        return self.waiting if self.pending is None else self.pending
-
     def describe_counts(self) -> str:
-        pending = self.count_pending()
-        text = f"{format_count(pending, 'item')} pending"
-        return text if pending == self.waiting else f"{text}, {self.waiting - pending:,} optional"
+        text = f"{format_count(self.pending, 'item')} pending"
+        return text if self.pending == self.waiting else f"{text}, {self.waiting - self.pending:,} optional"
 
 
 class ListReview(Request[ReviewQueue], frozen=True, kw_only=True):

@@ -6,7 +6,6 @@ from typing import Annotated
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.errors import Unavailable
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.search import collecting
 from cortex.memory.search.candidates import Candidates, renumber
@@ -64,11 +63,6 @@ async def fetch_candidates(ctx: Context, query: OpenQuery, top_k: int) -> Candid
     assert ctx.server is not None, "only a server's client fetches candidates"
     if query.request.mode == "deep":
         return None  # Raw scores would undo the server's reranking.
-    try:
-        candidates: Candidates = await ctx.server(ReadCandidates(**get_query_fields(query.request), top_k=top_k))
-    except Unavailable as error:
-        if error.reason != "unsupported_operation":
-            raise
-        return None
+    candidates: Candidates = await ctx.server(ReadCandidates(**get_query_fields(query.request), top_k=top_k))
     embedders = {candidates.embedder, ctx.semantic_index.embedder.name} - {None}
     return candidates if len(embedders) < 2 else None

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.base import outgoing
-from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.errors import CortexError, Forbidden
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.facts.team import stamp_followed
 from cortex.memory.gate.filters import Filters
@@ -135,7 +135,7 @@ async def _check_and_ask_server(
     checked = await sources.read(briefed, partial(check_received, received=request.received), is_brief=True)
     asked = {now_id: request.received[fact_id] for fact_id, now_id in checked.elsewhere.items()}
     remote = await _ask_server(ctx, structs.replace(request, received=asked), sources)
-    return remote, add_remote(checked, remote.corrections or [])
+    return remote, add_remote(checked, remote.corrections)
 
 
 async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) -> HookFacts:
@@ -144,10 +144,7 @@ async def _ask_server(ctx: Context, request: SelectHookFacts, sources: Sources) 
     plain = structs.replace(request, without_tag=None, raw_scores=False)
     if request.prompt == "" and not (request.named or request.anchored):  # it asks only for corrections
         return await ctx.server(plain) if request.received else NO_FACTS
-    try:
-        remote: HookFacts = await ctx.server(structs.replace(plain, raw_scores=request.prompt is not None))
-    except Invalid:  # an older server rejects `raw_scores`
-        remote = await ctx.server(plain)
+    remote: HookFacts = await ctx.server(structs.replace(plain, raw_scores=request.prompt is not None))
     remote = structs.replace(remote, named=remote.named | await learned.fetch_named(sources))
     return remote.hide_project(await sources.find_hidden_project())
 

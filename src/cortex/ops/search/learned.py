@@ -1,7 +1,6 @@
 """The records of `cortex learn` in operations that read, and the server's facts that they name."""
 
 from cortex.base.request_base import Run
-from cortex.errors import Invalid, NotFound
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
@@ -20,7 +19,7 @@ async def has_learned(sources: Sources) -> bool:
 
 
 async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[str, Fact]:
-    """Fetch the server's facts that the records name. An older server returns none, so assessments hide nothing."""
+    """Fetch the server's facts that the records name."""
     server = sources.contexts[-1].server
     if server is None or not await has_learned(sources):
         return {}
@@ -36,10 +35,7 @@ async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[
     hidden = await sources.find_hidden_project()
     named: dict[str, Fact] = {}
     for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
-        try:
-            selected = await server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
-        except Invalid, NotFound:
-            break
+        selected = await server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
         named |= selected.hide_project(hidden).named
     return named
 
@@ -51,8 +47,5 @@ async def select_briefed(run: Run, project: str | None, fact_ids: list[str]) -> 
     briefed: set[str] = set()
     for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
         request = SelectHookFacts(prompt="", project=project, named=fact_ids[start : start + NAMED_FACTS_MAX])
-        try:
-            briefed.update((await run(request)).named)
-        except Invalid, NotFound:  # an older server briefs everyone with every fact
-            return set(fact_ids)
+        briefed.update((await run(request)).named)
     return briefed

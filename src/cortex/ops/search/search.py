@@ -399,7 +399,7 @@ def _build_query(request: SearchFacts, plan: SearchPlan, now: str) -> search.Sea
         now,
         min_score=request.min_score,
         boosts=tuple(request.boost),
-        # The hits of an older server are merged by the cosines in the explanations.
+        # A server's hits without raw scores are merged by the cosines in the explanations.
         explains=request.explain or plan.server is not None,
     )
 

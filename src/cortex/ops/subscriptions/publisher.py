@@ -14,6 +14,7 @@ from cortex.memory.subscriptions.feed import REPLY_BYTES_MAX, Feed
 from cortex.ops.client import responses
 from cortex.ops.subscriptions.publishing import FEED_PATH, ReadFeed
 from cortex.ops.subscriptions.records import SubscriptionRecord
+from cortex.server.headers import build_project_header
 
 REQUEST_SECONDS = 30
 # The part of a publisher's error message that is kept.
@@ -35,7 +36,7 @@ def _send(record: SubscriptionRecord, request: ReadFeed) -> Feed:
         kind=http_post.JSON,
         max_bytes=REPLY_BYTES_MAX,
         seconds=REQUEST_SECONDS,
-        headers={"Authorization": f"Bearer {record.key}"},
+        headers={"Authorization": f"Bearer {record.key}"} | build_project_header(),
         trust=None if record.ca is None else ssl.create_default_context(cadata=record.ca),
     )
     if isinstance(reply, http_post.HttpFailure):
@@ -73,8 +74,10 @@ def _explain_refusal(reply: http_post.HttpReply) -> CortexError:
         return responses.make_proxy_error(reply.status, _PUBLISHER)
     if reply.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
         return Invalid(f"the source server refused the API key: {_quote(problem.detail)}", _KEY_HINT)
+    if (error := responses.decode_error(reply.status, reply.body, _PUBLISHER)).reason == "protocol_mismatch":
+        return error
     if reply.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
-        return Invalid("the source server does not offer subscriptions", "check the URL, or ask them to upgrade Cortex")
+        return Invalid("the source server does not offer subscriptions", "check the URL")
     return Unavailable(f"the source server reports an error: {_quote(problem.detail)}", "ask its operator")
 
 

@@ -30,15 +30,14 @@ def label_json_lines(path: Path) -> Iterator[bytes]:
             yield msgspec.json.encode(fact) + b"\n"
 
 
-def label_csv_rows(path: Path, header: bytes) -> Iterator[bytes]:
-    """Yield labelled rows that fit under `header`, which has fewer columns if an older server wrote it."""
-    width = header.count(b",") + 1
+def label_csv_rows(path: Path) -> Iterator[bytes]:
+    """Yield the rows of a CSV export, labelled as private."""
     column = exported_facts.CSV_COLUMNS.index("meta")
     for row in _read_rows(path):
         meta = msgspec.json.decode(exported_facts.unguard_cell(row[column]) or "{}") | {LABEL: True}
         row[column] = exported_facts.guard_cell(msgspec.json.encode(meta).decode())
         text = io.StringIO()
-        csv.writer(text, quoting=csv.QUOTE_ALL).writerow(row[:width])
+        csv.writer(text, quoting=csv.QUOTE_ALL).writerow(row)
         yield text.getvalue().encode()
 
 

@@ -1,6 +1,6 @@
 """The operations on one user. REST and Python's view both call them.
 
-They have no SQL, and only send general requests as that user. So a client runs them itself if its server is older.
+They have no SQL, and only send general requests as that user.
 """
 
 from collections.abc import Awaitable, Callable

@@ -13,7 +13,7 @@ from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.system.files import read_start
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, CortexError, Invalid, Unavailable
+from cortex.errors import Conflict, CortexError, Invalid, Reason, Unavailable
 from cortex.ledger import chain, checkpoint, merkle
 from cortex.ledger.stored_log import StoredLog
 from cortex.ledger.witnesses import client, cosignature
@@ -25,7 +25,11 @@ from cortex.votes import log as logs
 LogName = Literal["transactions", "votes"]
 Code = Literal["ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN"]
 
-CODES: tuple[Code, ...] = ("ROLLBACK", "SPLIT_VIEW", "HISTORY_REWRITTEN")
+_CODES: dict[Reason | None, Code] = {
+    "rollback": "ROLLBACK",
+    "split_view": "SPLIT_VIEW",
+    "history_rewritten": "HISTORY_REWRITTEN",
+}
 
 Witness = Annotated[bool, Meta(description="Send the checkpoint to the configured witnesses (default: on).")]
 Timestamp = Annotated[bool, Meta(description="Ask the configured authority for an RFC 3161 timestamp.")]
@@ -112,7 +116,7 @@ def submit_checkpoint(
         if reply.lines:
             write(lambda tx: _add_lines(tx, stored, reply.lines))
     except Conflict as error:
-        code = next((code for code in CODES if error.message.startswith(f"{code}:")), None)
+        code = _CODES.get(error.reason)
         return WitnessResult(witness=name, outcome="failed" if code is None else "seen", code=code, told=error.message)
     except CortexError as error:
         return WitnessResult(witness=name, outcome="failed", told=error.message)

@@ -10,7 +10,6 @@ from starlette.responses import Response
 
 from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
-from cortex.errors import Invalid
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.gate.browsing import Sharing
@@ -21,10 +20,9 @@ from cortex.memory.recall.rule_files import fit_rule_files
 from cortex.ops.activity.model import Activity, ListActivity
 from cortex.ops.activity.usage import FactUse
 from cortex.ops.anchor_states import check_facts, load_code_jobs
-from cortex.ops.client import older_errors
 from cortex.ops.facts import summary
 from cortex.ops.facts.browse import BrowseFacts
-from cortex.ops.facts.day_counts import CountDays, DayCounts
+from cortex.ops.facts.day_counts import CountDays
 from cortex.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.summary import RecentChanges, UseExtremes
@@ -82,7 +80,7 @@ async def show(request: PageRequest) -> Response:
         # A missing embedder is not an alarm, since search still works. The server page reports it.
         alarms=[check for check in health.checks if check.status != "ok" and check.name != "embeddings"],
         projects=projects,
-        totals=Counter({project.name: count for project in projects if (count := _count_current(project))}),
+        totals=Counter({project.name: project.current_facts for project in projects if project.current_facts}),
         project=project,
         selected=selected,
         recent=fact_display.hide_all_prompts(request, recent.facts),
@@ -96,11 +94,6 @@ async def show(request: PageRequest) -> Response:
         queue=await read_panel(_count_waiting(request, selected, version)) if projects else None,
         activity=await read_panel(_read_clients(request)),
     )
-
-
-def _count_current(project: ProjectSummary) -> int:
-    """Count a project's current facts. An older server reports only the unretracted ones."""
-    return project.facts if project.current_facts is None else project.current_facts
 
 
 def _choose_project(projects: list[ProjectSummary], current: str) -> str:
@@ -124,7 +117,7 @@ async def _count_cached(request: PageRequest, operation: Operation, query: Brows
 async def _count_changes(request: PageRequest, project: str | None, days: list[str], version: object) -> RecentChanges:
     """Count the current facts that were added on each day, and this week's other changes."""
     if request.connection is not None:
-        listed = await _count_days(request, CountDays(project=project, all_projects=project is None))
+        listed = await request.call_cached(CountDays(project=project, all_projects=project is None, added=True))
         return RecentChanges(Counter({(count.day, "stored"): count.facts for count in listed.days}))
     query = BrowseFacts(
         project=project,
@@ -134,15 +127,6 @@ async def _count_changes(request: PageRequest, project: str | None, days: list[s
     )
     changes: RecentChanges = await _count_cached(request, summary.count_changes, query, version)
     return changes
-
-
-async def _count_days(request: PageRequest, query: CountDays) -> DayCounts:
-    try:
-        return await request.call_cached(structs.replace(query, added=True))
-    except Invalid as error:
-        if not older_errors.rejects_any_field(error):
-            raise
-        return await request.call_cached(query)  # An older server counts only by the facts' dates.
 
 
 async def _read_usage(request: PageRequest, project: str | None, week_start: str) -> UsePanel:

@@ -123,7 +123,7 @@ async def _read_page(request: PageRequest) -> QueuePage:
         raise Invalid("the URL does not identify a page of the review queue", "open Review from the menu")
     if kind is None:
         page = await _read_items(request, KINDS, 0)
-        pending = tuple(group.kind for group in page.queue.groups if group.count_pending())
+        pending = tuple(group.kind for group in page.queue.groups if group.pending)
         # Open the first kind that needs a decision, rather than optional items.
         is_open = not pending or any(item.kind == pending[0] for item in page.items)
         return page if is_open else await _read_items(request, pending, 0)

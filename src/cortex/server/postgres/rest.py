@@ -18,7 +18,7 @@ from cortex.postgres.operations import ALL_USERS_REQUESTS, KEY_REQUESTS, is_supp
 from cortex.postgres.store import PostgresStore, admit_caller
 from cortex.server import problems
 from cortex.server.authentication import create_caller
-from cortex.server.headers import AGENT, FOR_MODEL, PROJECT
+from cortex.server.headers import AGENT, FOR_MODEL, read_project
 from cortex.server.http1 import READING
 from cortex.server.overload import REST_REFUSAL
 from cortex.server.postgres.admission import Lookups, OverloadError, RequestQueue
@@ -89,7 +89,7 @@ class PostgresRest(RestBase):
         admitted = await self._lookups.admit(headers)
         request_info(scope).key = admitted.grant.key
         agent = unquote(headers.get(AGENT, ""))
-        caller = create_caller(self._store.caller, admitted, agent, unquote(headers.get(PROJECT, "")), "rest")
+        caller = create_caller(self._store.caller, admitted, agent, read_project(headers), "rest")
         return replace(caller, for_model=FOR_MODEL in headers)
 
     async def _call_store(

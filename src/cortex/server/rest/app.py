@@ -28,7 +28,7 @@ from cortex.ops.users.requests import SearchUser
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
-from cortex.server.headers import decode_headers
+from cortex.server.headers import check_protocol, decode_headers
 from cortex.server.http1 import LEFT, READING
 from cortex.server.overload import REST_REFUSAL, SEARCHES
 from cortex.server.problems import HttpError
@@ -65,6 +65,8 @@ class RestBase(ABC):
         headers = decode_headers(scope["headers"])
         task = self._deadlines.begin()
         try:
+            if scope["path"] != SYNC_PATH:  # a sync message has the number itself
+                check_protocol(headers)
             reply = await self._reply(scope, headers, receive, send)
         except CortexError as error:
             request_info(scope).is_refused = error.reason == "overloaded"
@@ -249,7 +251,6 @@ def build_options_response(methods: Mapping[str, HttpRoute]) -> EncodedResponse:
 
 
 def _make_no_route_error(method: str, path: str, methods: Mapping[str, HttpRoute]) -> CortexError:
-    # Older clients recognize a missing route by this prefix.
     message = f"there is no {method[:20]} {path[:200]}"
     if path == SYNC_PATH:
         return HttpError(message, "the allowed method is POST", status=405, allow="POST")

@@ -255,6 +255,7 @@ _PROBLEM: Schema = {
         "hint": {"type": "string", "description": "What to do about it; may be empty."},
         "retry_after_ms": {"type": "integer", "description": "How long to wait before retrying."},
         "reason": {"type": "string", "description": "A code for the cause, such as `forgotten`. Few errors have one."},
+        "protocol": {"type": "integer", "description": "The server's protocol number, for Cortex's own clients."},
     },
 }
 

@@ -32,7 +32,7 @@ REPLY_BYTES_MAX = 1 << 20
 # The request headers that a response, or its entry in the record of sent facts, depends on.
 _VARY_HEADERS = frozenset({
     b"authorization", b"if-none-match", b"content-type", b"content-encoding", AGENT.encode(), PROJECT.encode(),
-    SUBFOLDER.encode(), HOOK.encode(),
+    SUBFOLDER.encode(), HOOK.encode(), b"user-agent",
 })  # fmt: skip
 
 # Method, path, query, headers and body.

@@ -36,7 +36,7 @@ def describe_reply(ctx: Context, headers: Mapping[str, str], request: Struct, an
             tool = CORRECTION_TOOL
         else:
             kind = _classify_hook(request)
-        corrected = [correction.new for correction in answer.corrections or [] if correction.new is not None]
+        corrected = [correction.new for correction in answer.corrections if correction.new is not None]
         facts = [*answer.facts, *answer.named.values(), *corrected]
     else:
         return None

@@ -252,7 +252,6 @@ def check_now(world: HistoryWorld, at: str, command: str) -> None:
 def accept(world: HistoryWorld, at: str) -> None:
     """Accept the server's history, as people do once they have been told to, and sometimes without a reason."""
     member = _enter(world, at)
-    require(world.host.is_checkable)
     code, output = world.run_command("ledger", "accept", exit_codes=(0, 1))
     if code:  # it may first report a finding that the person has not seen yet
         state = invariants.read_stored_state(world)

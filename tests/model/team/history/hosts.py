@@ -17,9 +17,7 @@ from cortex.app import open_app
 from cortex.bench.cluster import local_node
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.ops.node.database_file import InitNode
-from earlier_releases import use_release
 
-LAST_RELEASE = "a10cab9f"
 WORKERS = 3
 MEMBERS = 3
 
@@ -44,8 +42,6 @@ class Host:
     db: Path
     url: str
     key: str
-    # False for an earlier release, which a clone cannot check.
-    is_checkable = True
     # True while the server lacks entries that other members of its cluster have.
     is_lagging = False
 
@@ -114,10 +110,6 @@ class ProcessHost(Host):
     def url(self) -> str:
         return self.node.url
 
-    @property
-    def is_checkable(self) -> bool:
-        return "PYTHONPATH" not in self.node.environment
-
     def stop(self) -> None:
         if self.node.process is not None:
             self.node.stop()
@@ -125,11 +117,6 @@ class ProcessHost(Host):
     def start(self) -> None:
         self.node.start()
         self.node.wait_until_serving()
-
-    def upgrade(self) -> None:
-        self.stop()
-        self.node.environment = {"CORTEX_HOME": str(self.node.folder)}
-        self.start()
 
 
 class ClusterHost(ProcessHost):
@@ -177,8 +164,6 @@ def start_host(kind: str, folder: Path, cleanup: ExitStack) -> Host:
     match kind:
         case "workers":
             return ProcessHost(folder, cleanup, {"CORTEX_SERVE_WORKERS": str(WORKERS)})
-        case "release":
-            return ProcessHost(folder, cleanup, use_release(LAST_RELEASE))
         case "cluster":
             return ClusterHost(folder, cleanup)
     return ThreadHost(folder, cleanup)

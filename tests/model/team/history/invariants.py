@@ -74,7 +74,7 @@ def check_exchanges(world: HistoryWorld) -> list[Exchange]:
     exchanges = world.gateway.take_exchanges()
     for exchange in exchanges:
         require_none(f"RESENT unasked to {exchange.path}", set(find_markers(exchange.request)) - world.asked)
-    if any(exchange.response for exchange in exchanges) and world.host.is_checkable:
+    if any(exchange.response for exchange in exchanges):
         world.member.seen |= dict.fromkeys(world.read_entries(), world.history.restores)
     return exchanges
 
@@ -101,10 +101,9 @@ def expect_check(world: HistoryWorld) -> None:
     if world.forgery and not member.has_found_forgery:
         member.unannounced.add(FAILED)
         member.has_found_forgery = True
-    if world.host.is_checkable:
-        member.allowed.discard("unchecked")
-        if not world.host.is_lagging:
-            check_erased(world, world.history.erased)
+    member.allowed.discard("unchecked")
+    if not world.host.is_lagging:
+        check_erased(world, world.history.erased)
 
 
 def check_erased(world: HistoryWorld, markers: frozenset[str]) -> None:

@@ -47,8 +47,7 @@ class HistorySequence(Sequence):
             name = member.person.name
             for _ in range(2):
                 clones.start_session(world, name, is_away=False)
-            if world.host.is_checkable:
-                clones.accept(world, name)
+            clones.accept(world, name)
             clones.check_now(world, name, "status")
             self.check_step()
 

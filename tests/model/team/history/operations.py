@@ -1,4 +1,4 @@
-"""What happens on the server: backups and restores, snapshots and rewrites, upgrades and failovers."""
+"""What happens on the server: backups and restores, snapshots and rewrites, and failovers."""
 
 import re
 import shutil
@@ -261,12 +261,6 @@ def replace_signing_key(world: HistoryWorld) -> None:
         _resume_votes(world)
     assert world.read_signing_key() != old
     world.figures["new signing keys"] += 1
-
-
-@history_action(when=lambda world: not world.host.is_checkable, weight=2)
-def upgrade(world: HistoryWorld) -> None:
-    world.host.upgrade()
-    world.figures["upgrades"] += 1
 
 
 @history_action(lambda world: world.host.list_others(), when=_in_cluster(lambda host: not host.is_lagging), weight=10)
