@@ -24,7 +24,10 @@ from cortex.retrieval.embed.stub import WordEmbedder
 memory = cortex.open(sys.argv[1], embedder=WordEmbedder())
 print(flush=True)
 for line in sys.stdin:
-    exec(line)
+    try:
+        exec(line)
+    except cortex.Unavailable as error:
+        print(error.message, end="")
     assert memory._lifetime.postgres.indexer.wait_until_idle(60)
     print(flush=True)
 memory.close()
@@ -40,9 +43,10 @@ def primary():
 
 
 @pytest.fixture
-def run_on_old_host(database_url, tmp_path):
-    """A function that runs a statement with `memory` in a host of format 2, which has set up the database."""
-    variables = use_release("2f9b56ae") | {"CORTEX_SIGNING_KEY": SIGNING_KEY, "CORTEX_HOME": str(tmp_path / "old")}
+def run_on_old_host(request, database_url, tmp_path):
+    """Runs a statement and returns its error, in a release that has set up the database. By default it has format 2."""
+    release = use_release(getattr(request, "param", "2f9b56ae"))
+    variables = release | {"CORTEX_SIGNING_KEY": SIGNING_KEY, "CORTEX_HOME": str(tmp_path / "old")}
     command = [sys.executable, "-c", OLD_HOST, database_url]
     with subprocess.Popen(
         command, env=os.environ | variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
@@ -50,7 +54,7 @@ def run_on_old_host(database_url, tmp_path):
 
         def run(statement):
             print(statement, file=host.stdin, flush=True)
-            assert host.stdout.readline() == "\n"
+            return host.stdout.readline()
 
         assert host.stdout.readline() == "\n"
         yield run
@@ -160,10 +164,21 @@ def test_format_2_opens_intact(run_on_old_host, open_host, database_url):
     assert open_host().for_user("ana").verify().findings == []
 
 
-def test_erasure_deletes_the_window_vectors_of_a_host_that_is_not_upgraded(run_on_old_host, open_host, database_url):
+@pytest.mark.parametrize("run_on_old_host", ["09ed3a59"], indirect=True)
+def test_running_host_cannot_write_after_an_upgrade(run_on_old_host, open_host):
+    run_on_old_host("memory.for_user('ana').add('Before')")
     memory = open_host()
-    ana = memory.for_user("ana")
+
+    for user in ("ana", "bob"):
+        assert "upgrade_cortex_on_this_host" in run_on_old_host(f"memory.for_user('{user}').add('After')")
+
+    assert [fact.content for fact in memory.for_user("ana").export()] == ["user: Before"]
+    assert memory.for_user("bob").export() == []
+
+
+def test_erasure_deletes_the_window_vectors_of_format_2(run_on_old_host, open_host, database_url):
     run_on_old_host(f"memory.for_user('ana').add({['Hello', SECRET, 'Goodbye']})")
+    ana = open_host().for_user("ana")
     assert run_sql(database_url, "SELECT count(*) FROM cortex.vector WHERE kind = 2") == [(3,)]
     run_sql(database_url, "INSERT INTO cortex.pending VALUES (%s, 2, 1)", ana.project)
 
@@ -171,7 +186,6 @@ def test_erasure_deletes_the_window_vectors_of_a_host_that_is_not_upgraded(run_o
 
     assert run_sql(database_url, "SELECT kind, revision_id FROM cortex.vector ORDER BY 2") == [(1, 1), (1, 3)]
     assert run_sql(database_url, "SELECT * FROM cortex.pending") == []
-    run_on_old_host("assert memory.for_user('ana').search('Goodbye')[0].fact.content == 'user: Goodbye'")
 
 
 @pytest.mark.parametrize("tables", ["TABLE cortex.image", "ALL TABLES"])

@@ -156,7 +156,7 @@ class CopySaver:
     def _delete_window_vectors(self) -> None:
         """Delete the vectors of messages with their neighbours, which could hold traces of an erased or edited text.
 
-        Only hosts of format 2 write them. A migration would be too slow, and such a host may still run afterwards.
+        Only a database from format 2 has them, and a migration that deleted them all would be too slow.
         """
         for table, column in (("vector", "kind"), ("pending", "task")):
             query = f"DELETE FROM cortex.{table} WHERE project = %s AND {column} = {tables.WINDOW_KIND}"

@@ -10,6 +10,7 @@ import msgspec
 import psycopg
 
 from cortex.base import times
+from cortex.base.protocol import PROTOCOL
 from cortex.base.system import forks
 from cortex.db.connect import query_integer
 from cortex.errors import Corrupt, CortexError, Unavailable
@@ -188,9 +189,9 @@ def _lock_user(connection: Connection, project: str, *, is_slow: bool) -> psycop
     """Begin a transaction, lock the user's row or create it, and select its stamp."""
     begin_locking(connection, USER_WAIT_SECONDS, SLOW_LOCK_HOLD_SECONDS if is_slow else LOCK_HOLD_SECONDS)
     return connection.execute(
-        "INSERT INTO cortex.chain AS c (project) VALUES (%s) ON CONFLICT (project) DO UPDATE SET stamp = c.stamp"
-        " RETURNING stamp",
-        (project,),
+        "INSERT INTO cortex.chain AS c (project, protocol) VALUES (%s, %s)"
+        " ON CONFLICT (project) DO UPDATE SET stamp = c.stamp RETURNING stamp",
+        (project, PROTOCOL),
     )
 
 
