@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Meta, Struct, structs
 
 from cortex.base import limits, times
+from cortex.base.formats import check_facts_format
 from cortex.errors import Invalid, describe_invalid
 from cortex.importers import files
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
@@ -50,10 +51,11 @@ _DEFAULTS = {"type": "knowledge", "confidence": "stated"}
 
 
 class ExportHeader(Struct, frozen=True):
-    """The first line of an exported file: the project and the export ID."""
+    """The first line of an exported file: the project, the export ID and the format number."""
 
     project: str
     export: Annotated[str, Meta(pattern=r"^[0-9a-f]{8}-[0-9a-f]{4}-")]
+    cortex_format: int = 1
 
 
 class ExportedItem(Item, frozen=True, kw_only=True):
@@ -117,6 +119,7 @@ def parse_file(path: Path, options: ReadOptions) -> ExportedFile:
             f"{str(path)!r} lacks the line `{_HEADER_START}…` of an exported file",
             "restore the line, or export again",
         ) from None
+    check_facts_format(header.cortex_format)
     lines = _HEADER.sub("", text, count=1).split("\n")
     details, entries = _take_details(lines)
     entries += _read_blocks(list(_split_blocks(lines)), header.project, details)

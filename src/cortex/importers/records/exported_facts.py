@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.base.formats import check_facts_format
 from cortex.importers.items import Entry, Item, Notice, Origin, Skip
 from cortex.importers.records.json_records import Record
 from cortex.ledger.fact_fields import FACT_FIELDS
@@ -20,8 +21,10 @@ IMPORT_HISTORY_CHARS_MAX = 32 << 20
 RETIRED = "retired"
 # This field says why a fact was not current when it was exported. In CSV, it follows the fact's own columns.
 NOT_CURRENT = "not_current"
+# This field has the format number. Every line and row has it, because users filter and join exports.
+FORMAT = "cortex_format"
 CSV_COLUMNS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "revision", "actor", "verdict")
-CSV_HEADER = (*CSV_COLUMNS, NOT_CURRENT)
+CSV_HEADER = (*CSV_COLUMNS, NOT_CURRENT, FORMAT)
 VOTES_STAY = Notice(
     "votes and verdicts are not imported, so disputed facts are no longer marked; use `cortex backup` to keep them"
 )
@@ -43,6 +46,7 @@ _COMPUTED = (
     "repeated_at",
     "later",
     NOT_CURRENT,
+    FORMAT,
 )
 _ID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 # Matches text that a spreadsheet would run as a formula, or convert to a number, date, boolean or error.
@@ -96,8 +100,10 @@ def join_revisions(
 
 
 def _unnest_retired(records: Iterable[Record | Entry]) -> Iterator[Record | Entry]:
-    """Yield each line's retired revisions before the line itself, in the order of `export --history`."""
+    """Yield each line's retired revisions before the line itself, as `export --history` does. Refuse a later format."""
     for record in records:
+        if isinstance(record, Record):
+            check_facts_format(record.value.get(FORMAT))
         if isinstance(record, Record) and "recorded_at" in record.value and isinstance(record.value.get(RETIRED), list):
             for number, revision in enumerate(record.value.pop(RETIRED), start=1):
                 where = f"{record.where}, retired revision {number}"

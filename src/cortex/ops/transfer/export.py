@@ -8,6 +8,7 @@ from typing import Annotated, Any, Literal
 import msgspec
 from msgspec import Meta
 
+from cortex.base.formats import FACTS_FORMAT
 from cortex.base.result import Incomplete, Result
 from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
@@ -202,7 +203,7 @@ def _write_facts(
 
 def encode_row(fact: Fact, not_current: str | None) -> bytes:
     cells = [_format_cell(name, getattr(fact, name)) for name in exported_facts.CSV_COLUMNS]
-    return join_cells([*cells, not_current or ""])
+    return join_cells([*cells, not_current or "", str(FACTS_FORMAT)])
 
 
 def _format_cell(column: str, value: object) -> str:
@@ -219,11 +220,12 @@ def join_cells(cells: Iterable[str]) -> bytes:
 
 def encode_line(fact: Fact, not_current: str | None, retired: RetiredRevisions | None) -> bytes:
     exported = msgspec.structs.asdict(fact)
-    del exported["objection"]  # Votes are exported separately, and older versions skip lines with unknown keys.
+    del exported["objection"]  # votes are exported separately
     del exported["states"], exported["caveats"]  # determined when the fact is read
     del exported["repeated_at"]  # a mark in this database's ledger
     del exported["pinned"]  # stored in `meta`
     del exported["anchors"]  # computed from the records in `meta`
+    exported[exported_facts.FORMAT] = FACTS_FORMAT
     if not_current:
         exported[exported_facts.NOT_CURRENT] = not_current
     if retired is not None and (revisions := retired.take(fact)):

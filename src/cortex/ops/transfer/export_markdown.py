@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 from msgspec import structs
 
+from cortex.base.formats import FACTS_FORMAT
 from cortex.base.system import files
 from cortex.db.connect import Tx
 from cortex.importers.notes import exported
@@ -38,8 +39,9 @@ def write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context) -> int:
     decisions = exporting.read_all_decisions(tx)
     with files.create_folder(target) as folder:
         for project in (str(name) for (name,) in rows):
+            header = exported.ExportHeader(project, export_id, FACTS_FORMAT)
             for suffix, title, facts in _plan_files(tx, structs.replace(filters, projects=(project,)), now, decisions):
-                text = exported.format_file(exported.ExportHeader(project, export_id), project + title, facts)
+                text = exported.format_file(header, project + title, facts)
                 files.write_atomically(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
                 count += len(facts)
                 ctx.progress(count, 0, target.name)
