@@ -22,7 +22,7 @@ from cortex.settings import Settings
 FOLLOWED_SOURCES_MAX = 5_000
 _RECORD_BYTES_MAX = 64 << 20
 _LIST = "sources.json"
-# The sources of the kind `project`. An earlier release may share the folder, and must not see them.
+# The sources of the kind `project`. They have a list of their own, because a backup must not include them.
 _ADOPTED = "adopted.json"
 
 

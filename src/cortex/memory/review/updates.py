@@ -98,7 +98,7 @@ def find_duplicates(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
         best = max(members, key=lambda row: _weigh_wording(reader, row))
         # Retracting the value of a key would bring back the key's previous value.
         repeats = [row for row in members if row is not best and row.key is None]
-        # A process of an older release may still be running, and it also groups paraphrases.
+        # A group that was stored under earlier rules may include paraphrases.
         repeats = [row for row in repeats if are_identical(row.text, best.text)]
         facts = (best, *sorted(repeats, key=lambda row: row.id not in undecided)[: CASE_FACTS_MAX - 1])
         if repeats and any(row.id in undecided for row in facts):
