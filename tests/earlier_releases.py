@@ -81,9 +81,14 @@ def _unpack_sources(commit: str, target: Path) -> None:
 
 
 def return_to_schema_19(home: Path) -> None:
-    """Undo the later migrations of the databases in a folder, so that the release 2f9b56ae can open them."""
+    """Undo the later migrations of the databases in a folder, so that the release 2f9b56ae can open them.
+
+    Of the state records, only the privacy switches stay.
+    """
     later = "\n".join(migration.sql for migration in migrate.load_migrations()[19:])
-    created = re.findall(r"^CREATE (?:UNIQUE |VIRTUAL )?(\w+) (\w+)", later, re.MULTILINE)
+    created = re.findall(
+        r"^CREATE (?!TEMP)(?:UNIQUE |VIRTUAL )?(\w+) (?:IF NOT EXISTS main.)?(\w+)", later, re.MULTILINE
+    )
     with closing(apsw.Connection(":memory:")) as older:
         migrate.apply(older, migrate.load_migrations()[:19])
         definitions = dict(older.execute("SELECT name, sql FROM sqlite_schema"))
@@ -96,6 +101,9 @@ def return_to_schema_19(home: Path) -> None:
             if connection.pragma("user_version") <= 19:
                 continue
             with connection:
+                connection.execute(f"{definitions['hub_state']}; {definitions['outcome_vector']}")
+                for switch in ("keeps_user", "keeps_episodes"):
+                    connection.execute(f"INSERT INTO hub_state SELECT '{switch}', '1' FROM node_state WHERE {switch}")
                 for kind, name in reversed(created):
                     connection.execute(f"DROP {kind} IF EXISTS {name}")
                     if name in definitions:  # a later migration replaced it

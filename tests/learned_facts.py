@@ -20,7 +20,7 @@ from cortex.memory.state_records import (
     USER_REPEATS,
     Assessment,
     FactOrigin,
-    KeyedRecords,
+    Table,
     UserRepeat,
 )
 from nodes import Node
@@ -35,7 +35,7 @@ class LearnedMemory:
     home: Path
     variables: dict[str, str]
 
-    def write[K, V](self, kind: KeyedRecords[K, V], key: K, record: V) -> None:
+    def write[K, V](self, kind: Table[K, V], key: K, record: V) -> None:
         with closing(apsw.Connection(self.memory.status().private_path)) as tx:
             tx.set_busy_timeout(10_000)
             with tx:

@@ -42,14 +42,6 @@ def test_get_args_never_reads_a_type_statement() -> None:
     assert names.isdisjoint(re.findall(r"(?m)^type (\w+)", source))
 
 
-def test_only_the_registry_runs_sql_on_the_table_of_records() -> None:
-    in_sql = re.compile(r"(?i)\b(FROM|INTO|UPDATE|JOIN|TABLE)\s+(\w+\.)?hub_state\b|[\"']hub_state\b|\{RECORD_TABLE\}")
-
-    users = [path for path, text in read_sources().items() if in_sql.search(text)]
-
-    assert users == ["src/cortex/memory/state_records.py"]
-
-
 def list_tested_values(node: ast.AST) -> list[ast.expr | None]:
     """List the expressions that a node compares, matches, collects, or uses as a key."""
     match node:

@@ -27,7 +27,6 @@ from cortex.dispatch.catalog import OPERATIONS
 from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ledger import findings, mark_entries
 from cortex.mcp.lists import LISTS, read_tool_entries
-from cortex.memory.state_records import RECORD_KINDS, KeyedRecords
 from cortex.ops.operation import Operation
 from cortex.server.problems import STATUSES
 from cortex.server.rest.openapi import SUBJECTS, find_subject
@@ -327,26 +326,6 @@ def render_findings(codes: dict[str, str]) -> Blocks:
     yield format_table(["Code", "Meaning"], rows)
 
 
-def render_records() -> Blocks:
-    rows = []
-    for kind in RECORD_KINDS:
-        name = kind.name
-        if isinstance(kind, KeyedRecords):
-            name += f" {kind.key.form}"
-        fate = kind.fate
-        fates = (fate.database, fate.on_restore, fate.on_forget, fate.on_hub_change)
-        rows.append((f"`{name}`", kind.about, format_stored_form(kind.value.form), *fates))
-    yield format_table(
-        ["Name", "Meaning", "Value", "Database", "On restore", "On `forget`", "On a change of hub"], rows
-    )
-
-
-def format_stored_form(form: str | type[msgspec.Struct]) -> str:
-    if isinstance(form, str):
-        return f"`{form}`"
-    return f"JSON with {format_fields(form)}"
-
-
 def format_fields(struct: type[msgspec.Struct]) -> str:
     return format_codes(field.encode_name for field in msgspec.structs.fields(struct))
 
@@ -404,7 +383,6 @@ PARTS: dict[str, Callable[[], Blocks]] = {
     "routes": render_routes,
     "settings": render_settings,
     "state_files": render_state_files,
-    "records": render_records,
     "marks": render_marks,
     "followed_files": render_followed_files,
     "exit_codes": render_exit_codes,

@@ -15,6 +15,7 @@ from tests.mcp.client import connect_client
 
 import cortex
 from cortex.base.system import folder_identity
+from cortex.db import old_records
 from nodes import Node
 
 FACT = "The build needs Node 22"
@@ -280,8 +281,9 @@ def test_search_on_a_cluster_member_renames_nothing(home: Path) -> None:
 def test_hook_follows_a_remote_in_a_database_that_predates_sync(home: Path, process: Process) -> None:
     shop = make_repository(home / "shop", "team/shop")
     with closing(apsw.Connection(str(home / "memory.db"))) as database:
-        for table in ("member", "hub_state", "hub_verdict"):
+        for table in ("member", "hub_verdict", *old_records.list_new_tables()):
             database.execute(f"DROP TABLE {table}")
+        database.pragma("user_version", 13)
     git(shop, SET + "team/store")
     event = json.dumps({"session_id": "one", "cwd": str(shop), "prompt": "Which Node does the build need?"})
 

@@ -26,7 +26,8 @@ from embedders import MemoryFactory, embed
 def list_columns(tx: apsw.Connection) -> dict[str, str]:
     rows: Any = tx.execute(
         "SELECT t.name, group_concat(c.name) FROM pragma_table_list AS t, pragma_table_info(t.name) AS c"
-        " WHERE t.type IN ('table', 'shadow') AND t.name NOT LIKE 'sqlite%' AND t.name <> 'migration' GROUP BY 1"
+        " WHERE t.type IN ('table', 'shadow') AND t.name NOT LIKE 'sqlite%'"
+        " AND t.name NOT IN ('migration', 'hub_state', 'outcome_vector') GROUP BY 1"
     )
     return dict(rows)
 

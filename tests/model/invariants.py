@@ -16,7 +16,7 @@ import cortex
 from cortex.db.connect import connect_reader
 from cortex.memory.model import Fact
 from cortex.memory.sessions.kept_sessions import remove_prompt_text
-from cortex.memory.state_records import RECORD_KINDS
+from stored_state import list_kinds
 
 FACTS_MAX = 500
 
@@ -156,10 +156,10 @@ def check_quotes(world: World, text: str, place: str) -> None:
 
 
 def check_records(world: World) -> None:
-    """Check that each kind of state record is in the database that it declares."""
+    """Check that each kind of state record is in the database that the reference names."""
     for database, path in (("shared", world.shared_db), ("private", world.private_db)):
         if path.exists():
-            foreign = [kind for kind in RECORD_KINDS if kind.fate.database not in (database, "both")]
+            foreign = [kind for kind in list_kinds() if kind.database not in (database, "both")]
             with closing(connect_reader(path, busy_timeout_ms=60_000)) as tx:
                 require_none(
                     f"MISPLACED in the {database} database", [kind.name for kind in foreign if kind.exists(tx)]

@@ -238,7 +238,7 @@ def test_lost_disk_steps_restore_an_unmarked_private_download(
     ask("restore", private, code=2)
     ask("restore", private, "--only", "private")
 
-    assert execute(home / "cortex.db.private", "SELECT value FROM hub_state WHERE name = 'is_private'") == [("1",)]
+    assert execute(home / "cortex.db.private", "SELECT is_private FROM node_state") == [(1,)]
     assert_facts_are_apart(home)
 
 

@@ -24,7 +24,6 @@ from cortex.memory.model import Fact
 from cortex.memory.projects import private_record, projects
 from cortex.memory.review import undo_log
 from cortex.memory.sessions import captured
-from cortex.memory.state_records import RECORD_TABLE
 from cortex.memory.versions import histories, moves, replacements
 from cortex.settings.project_detection import USER
 
@@ -525,7 +524,7 @@ class LaterChanges:
 
     def _may_have_synced(self, fact_id: str) -> bool:
         shared = self.shared
-        is_unknown = shared.current is None or bool(shared.lost & {RECORD_TABLE, "ledger_log", "revision"})
+        is_unknown = shared.current is None or bool(shared.lost & {"hub_link", "device", "ledger_log", "revision"})
         return (self._has_hub and is_unknown) or shared.may_have_synced(fact_id)
 
     def list_stranded(self, side: Side) -> list[str]:

@@ -35,7 +35,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
 from cortex.memory.facts import counts
 from cortex.memory.projects import hidden_facts, private_record
-from cortex.memory.state_records import IS_PRIVATE, has_record_table
+from cortex.memory.state_records import IS_PRIVATE
 from cortex.ops import journal
 from cortex.ops.agents import signing
 from cortex.ops.client.recent_writes import COPY_DAYS
@@ -287,7 +287,7 @@ def _is_private_database(staging: Staging, settings: Settings, source: Path, tx:
         return False  # The caller named the private database with --db.
     if source.name.startswith(settings.private_db.name):
         return True
-    if has_record_table(tx) and (IS_PRIVATE.exists(tx) or private_record.read_switches(tx)):
+    if IS_PRIVATE.exists(tx) or private_record.read_switches(tx):
         return True
     if _is_copy_of(staging, settings.private_db, tx):
         return True

@@ -12,7 +12,7 @@ from typing import NamedTuple
 import apsw
 
 from cortex.backup.staging import Staging
-from cortex.db import backup, migrate, schema_check
+from cortex.db import backup, migrate, old_records, schema_check
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, Invalid
 
@@ -68,6 +68,8 @@ def salvage_database(staging: Staging, snapshot: Path, name: Path) -> Salvaged:
             lost = frozenset(table for table in tables if not _copy_table(source, target, table))
             if "project" in lost and _copy_project_names(source, target):
                 lost -= {"project"}
+            if "node_state" in lost and _copy_old_records(source, target):
+                lost -= old_records.list_new_tables()
         starts = _read_starts(source) if "revision" in lost else frozenset()
     return Salvaged(path, is_intact=False, lost=lost, starts=starts)
 
@@ -79,6 +81,14 @@ def _copy_project_names(source: Tx, target: Tx) -> bool:
         target.executemany("INSERT OR IGNORE INTO project (id, name) VALUES (?, ?)", rows)
         return True
     return False
+
+
+def _copy_old_records(source: Tx, target: Tx) -> bool:
+    """Convert the readable state of a database that is not migrated. Return whether all of it was readable."""
+    target.execute(old_records.CREATE_OLD_TABLE)
+    is_complete = _copy_table(source, target, old_records.OLD_TABLE)
+    old_records.convert_records(target, "main")
+    return is_complete
 
 
 def _read_starts(source: Tx) -> frozenset[str]:

@@ -1,164 +1,117 @@
-"""The registry of the typed records in `hub_state`, a table of names and values. No other module runs SQL on it.
+"""Typed access to the tables with a database's own state. `docs/reference/stored-formats.md` lists them.
 
-A row's name is that of its kind, followed by a space and a key if the kind has many rows. No record holds a fact's
-text, so a record may refer to a fact in another database or on a server. Earlier releases read the same rows, so the
-stored forms must not change. Do not add a kind: new state gets a table and a migration. `IS_PRIVATE` is the one
-exception, because it only labels the file.
+No record holds a fact's text, so a record may refer to a fact in another database or on a server.
 """
 
-from collections.abc import Callable
-from typing import Annotated, Any, Literal, NamedTuple
+from functools import cached_property
+from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
-
-RECORD_TABLE = "hub_state"
-
-# `!` follows the space, so this range of the primary key holds the name itself and the name with any key.
-_UNDER_NAME = "name >= ?1 AND name < ?1 || '!'"
-_READ = f"SELECT name, value FROM hub_state WHERE {_UNDER_NAME}"
-_READ_ONE = "SELECT value FROM hub_state WHERE name = ?"
-_WRITE = "INSERT OR REPLACE INTO hub_state VALUES (?, ?)"
+from cortex.db.old_records import locate_records
 
 
-class TextCodec[V](NamedTuple):
-    """The stored form of a key or value. `form` is its description, or the type of a JSON object."""
+class Column[V]:
+    """A value in a table that has at most one row. NULL means that it is not set."""
 
-    form: str | type[V]
-    encode: Callable[[V], str]
-    decode: Callable[[str], V]
-
-
-def _make_text_codec(form: str) -> TextCodec[str]:
-    return TextCodec(form, str, str)
-
-
-def _make_pair_codec(form: str) -> TextCodec[tuple[str, str]]:
-    """Return the codec for two texts, of which the first has no space."""
-    return TextCodec(form, " ".join, lambda text: text.partition(" ")[::2])
-
-
-def _make_json_codec[V](value_type: type[V]) -> TextCodec[V]:
-    return TextCodec(
-        value_type,
-        lambda value: msgspec.json.encode(value).decode(),
-        lambda text: msgspec.json.decode(text, type=value_type),
-    )
-
-
-class RecordFate(Struct, frozen=True, kw_only=True):
-    """The database that holds a kind of record, and the effect of each event on its rows."""
-
-    database: Literal["shared", "private", "both"]
-    # A restore starts with the backup's rows, and `reverted` adds nothing. `carried` adds the replaced database's rows.
-    # `keys carried` adds its missing keys, with empty JSON objects. `backup/carry_over.py` computes `derived` rows.
-    on_restore: Literal["reverted", "carried", "keys carried", "derived"]
-    # The erasure of the fact that the row refers to.
-    on_forget: Literal["kept", "deleted"]
-    # `hub unset`, or `hub set` with a new URL.
-    on_hub_change: Literal["kept", "deleted"]
-
-
-class RecordKind:
-    """A kind of record, with the operations that need no knowledge of its type."""
-
-    def __init__(self, name: str, fate: RecordFate, about: str) -> None:
+    def __init__(self, table: str, name: str) -> None:
+        self.table = table
         self.name = name
-        self.fate = fate
-        self.about = about
-
-    def exists(self, tx: Tx) -> bool:
-        return _has_rows(tx, self.name)
-
-    def clear(self, tx: Tx) -> None:
-        tx.execute(f"DELETE FROM hub_state WHERE {_UNDER_NAME}", (self.name,))
-
-    def carry_over(self, replaced: Tx, restored: Tx) -> None:
-        """Copy the rows that outlive a restore unchanged."""
-        if self.fate.on_restore == "carried":
-            restored.executemany(_WRITE, replaced.execute(_READ, (self.name,)))
-        elif self.fate.on_restore == "keys carried":
-            names = [(name,) for name, _ in replaced.execute(_READ, (self.name,))]
-            restored.executemany("INSERT OR IGNORE INTO hub_state VALUES (?, '{}')", names)
-
-
-class SingleRecord[V](RecordKind):
-    """A kind with at most one row."""
-
-    def __init__(self, name: str, value: TextCodec[V], fate: RecordFate, about: str) -> None:
-        super().__init__(name, fate, about)
-        self.value = value
 
     def read(self, tx: Tx) -> V | None:
-        text = query_value(tx, _READ_ONE, (self.name,))
-        return None if text is None else self.value.decode(str(text))
+        value: Any = query_value(tx, f"SELECT {self.name} FROM {locate_records(tx)}.{self.table}")
+        return None if value is None else self._decode(value)
 
-    def write(self, tx: Tx, value: V) -> None:
-        tx.execute(_WRITE, (self.name, self.value.encode(value)))
+    def exists(self, tx: Tx) -> bool:
+        return self.read(tx) is not None
+
+    def write(self, tx: Tx, value: V | None) -> None:
+        insert = f"INSERT INTO main.{self.table} (id, {self.name}) VALUES (1, ?1)"
+        tx.execute(f"{insert} ON CONFLICT DO UPDATE SET {self.name} = ?1", (_encode(value),))
+
+    def clear(self, tx: Tx) -> None:
+        self.write(tx, None)
+
+    def _decode(self, value: V) -> V:
+        return value
 
 
-class KeyedRecords[K, V](RecordKind):
-    """A kind with one row for each key. Rows are listed in the order of their keys."""
+class Table[K, V]:
+    """A table with one value for each key. A key of two columns is a pair. Rows are listed in the order of their keys.
 
-    def __init__(self, name: str, key: TextCodec[K], value: TextCodec[V], fate: RecordFate, about: str) -> None:
-        super().__init__(name, fate, about)
-        self.key = key
-        self.value = value
+    `value` is the name of a column, or a struct with a field for each column. The `nested` fields are stored as JSON.
+    """
+
+    def __init__(self, name: str, key: tuple[str, ...], value: str | type[V], nested: tuple[str, ...] = ()) -> None:
+        self.name = name
+        self._key = key
+        self._value: Any = value
+        self._nested = nested
+        self._has_key = " AND ".join(f"{column} = ?" for column in key)
+
+    def exists(self, tx: Tx) -> bool:
+        return query_value(tx, f"SELECT 1 FROM {locate_records(tx)}.{self.name} LIMIT 1") is not None
 
     def read(self, tx: Tx, key: K) -> V | None:
-        text = query_value(tx, _READ_ONE, (self._build_name(key),))
-        return None if text is None else self.value.decode(str(text))
+        return self._select(tx, self._has_key, _split_key(key)).get(key)
 
     def read_all(self, tx: Tx) -> dict[K, V]:
-        return self._select(tx, _READ, self.name)
+        return self._select(tx, "true")
 
     def read_group(self, tx: Tx, first: str) -> dict[K, V]:
         """Return the records whose key is a pair that starts with `first`."""
-        return self._select(tx, _READ, f"{self.name} {first}")
+        return self._select(tx, f"{self._key[0]} = ?", (first,))
 
     def read_with_fact(self, tx: Tx) -> dict[K, V]:
         """Return the records whose key ends with the id of a fact in this database."""
-        return self._select(tx, f"{_READ} AND EXISTS (SELECT 1 FROM fact WHERE id = substr(name, -36))", self.name)
+        return self._select(tx, f"EXISTS (SELECT 1 FROM fact WHERE id = {self._key[-1]})")
 
     def write(self, tx: Tx, key: K, value: V) -> None:
-        tx.execute(_WRITE, (self._build_name(key), self.value.encode(value)))
+        row = structs.asdict(value) if isinstance(value, Struct) else {self._value: value}
+        row.update(zip(self._key, _split_key(key), strict=True))
+        insert = f"INSERT OR REPLACE INTO main.{self.name} ({', '.join(row)}) VALUES ({', '.join('?' * len(row))})"
+        tx.execute(insert, list(map(_encode, row.values())))
 
     def write_all(self, tx: Tx, records: dict[K, V]) -> None:
         for key, value in records.items():
             self.write(tx, key, value)
 
     def delete(self, tx: Tx, key: K) -> None:
-        tx.execute("DELETE FROM hub_state WHERE name = ?", (self._build_name(key),))
+        tx.execute(f"DELETE FROM main.{self.name} WHERE {self._has_key}", _split_key(key))
 
-    def _build_name(self, key: K) -> str:
-        return f"{self.name} {self.key.encode(key)}"
+    def clear(self, tx: Tx) -> None:
+        tx.execute(f"DELETE FROM main.{self.name}")
 
-    def _select(self, tx: Tx, query: str, under: str) -> dict[K, V]:
-        rows: Any = tx.execute(f"{query} ORDER BY name", (under,))
-        start = len(self.name) + 1
-        return {self.key.decode(name[start:]): self.value.decode(text) for name, text in rows}
+    @cached_property
+    def _value_sql(self) -> str:
+        if isinstance(self._value, str):
+            return self._value
+        fields = self._value.__struct_fields__
+        pairs = [f"'{name}', json({name})" if name in self._nested else f"'{name}', {name}" for name in fields]
+        return f"json_object({', '.join(pairs)})"
+
+    def _select(self, tx: Tx, condition: str, bindings: tuple[str, ...] = ()) -> dict[K, V]:
+        key = ", ".join(self._key)
+        query = f"SELECT {self._value_sql}, {key} FROM {locate_records(tx)}.{self.name} WHERE {condition}"
+        rows: Any = tx.execute(f"{query} ORDER BY {key}", bindings)
+        return {row[1] if len(self._key) == 1 else row[1:]: self._decode(row[0]) for row in rows}
+
+    def _decode(self, stored: Any) -> Any:
+        if isinstance(self._value, str):
+            return stored
+        return msgspec.json.decode(stored, type=self._value, strict=False)  # SQLite has integers for booleans
 
 
-def has_record_table(tx: Tx) -> bool:
-    """Check for the table. A database that is old, or still being created, lacks it."""
-    return tx.table_exists("main", RECORD_TABLE)
+def _split_key(key: Any) -> tuple[str, ...]:
+    return key if isinstance(key, tuple) else (key,)
 
 
-def _has_rows(tx: Tx, name: str) -> bool:
-    """Check for a row whose name starts with these words."""
-    return query_value(tx, f"SELECT 1 FROM hub_state WHERE {_UNDER_NAME} LIMIT 1", (name,)) is not None
+def _encode(value: object) -> str | int | None:
+    return value if value is None or isinstance(value, str | int) else msgspec.json.encode(value).decode()
 
-
-_FACT_ID = _make_text_codec("FACT_ID")
-_PRIVATE_ID = _make_text_codec("PRIVATE_ID")
-_BOTH_IDS = _make_pair_codec("PRIVATE_ID SHARED_ID")
-_TIME = _make_text_codec("TIME")
-_CURSOR = _make_text_codec("CURSOR")
-_NUMBER = TextCodec[int]("NUMBER", str, int)
-_ON = TextCodec[Literal[True]]("1", lambda _: "1", lambda _: True)
 
 # A device's records
 
@@ -197,53 +150,29 @@ class HubInfo(Result, frozen=True, kw_only=True):
     refuses_personal: Annotated[bool, Meta(description="Whether the hub refuses personal data from this API key.")] = (
         False
     )
-    keeps_learned: Annotated[bool, Meta(description="Whether a learned fact can outlive its message there.")] = False
     policy: Annotated[list[HubRule], Meta(description="The rules of `project set`.")] = []
     includes: Annotated[list[IncludeRule], Meta(description="The saved rules of `project include`.")] = []
 
 
-def _decode_position(text: str) -> tuple[str, int] | None:
-    import ast  # only a restored device reads it
-
-    position: tuple[str, int] | None = ast.literal_eval(text)
-    return position
+class _ReportColumn(Column[HubInfo]):
+    def _decode(self, value: Any) -> HubInfo:
+        return msgspec.json.decode(value, type=HubInfo)
 
 
-_OF_ONE_HUB = RecordFate(database="shared", on_restore="reverted", on_forget="kept", on_hub_change="deleted")
-_OF_THIS_NODE = RecordFate(database="shared", on_restore="reverted", on_forget="kept", on_hub_change="kept")
-
-HUB_INFO = SingleRecord("info", _make_json_codec(HubInfo), _OF_ONE_HUB, "The hub's last report")
+HUB_INFO = _ReportColumn("hub_link", "report")
 # An SQL condition that is true on a device whose hub has rules of reviewed projects.
-HAS_HUB_POLICY = f"EXISTS (SELECT 1 FROM hub_state WHERE name = '{HUB_INFO.name}' AND value ->> '$.policy' <> '[]')"
+HAS_HUB_POLICY = "EXISTS (SELECT 1 FROM hub_link WHERE report ->> '$.policy' <> '[]')"
 HAS_HUB_INCLUDES = HAS_HUB_POLICY.replace("$.policy", "$.includes")
-LAST_SYNC = SingleRecord("synced_at", _TIME, _OF_ONE_HUB, "The last successful sync")
-HUB_REFUSAL = SingleRecord(
-    "refusal", _make_text_codec("MESSAGE"), _OF_ONE_HUB, "The hub's last refusal, until a sync succeeds"
-)
-VERDICT_CURSOR = SingleRecord("cursor", _CURSOR, _OF_ONE_HUB, "The end of the verdicts copied from the hub")
-EARLY_OBJECTIONS = KeyedRecords(
-    "objection", _FACT_ID, _CURSOR, _OF_ONE_HUB, "The page of an objection that arrived before its fact"
-)
-LOG_OWNER = SingleRecord(
-    "file",
-    _make_text_codec("IDENTITY"),
-    _OF_ONE_HUB,
-    "The database file that writes the active log. Any other file starts a new origin",
-)
-ABANDONED_POSITION = SingleRecord(
-    "lost",
-    TextCodec("('ORIGIN', SIZE) or None", str, _decode_position),
-    _OF_ONE_HUB,
-    "How far the previous log had been sent when the active one began",
-)
-LAST_BALLOT = SingleRecord("last_ballot", _NUMBER, _OF_THIS_NODE, "The highest row id of any queued vote so far")
-# A new URL may lead to the same hub, which still has the newer facts.
-UNSYNCED_RESTORE = SingleRecord(
-    "restored",
-    _TIME,
-    RecordFate(database="shared", on_restore="derived", on_forget="kept", on_hub_change="kept"),
-    "A restore after which the device has not synced",
-)
+LAST_SYNC: Column[str] = Column("hub_link", "synced_at")
+HUB_REFUSAL: Column[str] = Column("hub_link", "refusal")
+VERDICT_CURSOR: Column[str] = Column("hub_link", "verdict_cursor")
+LOG_OWNER: Column[str] = Column("hub_link", "log_owner")
+ABANDONED_ORIGIN: Column[str] = Column("hub_link", "abandoned_origin")
+ABANDONED_SIZE: Column[int] = Column("hub_link", "abandoned_size")
+EARLY_OBJECTIONS: Table[str, str] = Table("early_objection", ("fact_id",), "cursor")
+LAST_BALLOT: Column[int] = Column("node_state", "last_ballot")
+# A change of hub keeps it. A new URL may lead to the same hub, which still has the newer facts.
+UNSYNCED_RESTORE: Column[str] = Column("node_state", "unsynced_restore_at")
 
 # A hub's records
 
@@ -277,68 +206,30 @@ class DeviceRecord(Struct, frozen=True):
     refusals: dict[str, Refusal] = {}
     admitted: list[str] = []
     skipped: list[SkippableEntry] = []
-    # By project, when an earlier release last reported that it forgot an imported text that the hub never had.
-    unseen_erasures: dict[str, str] = {}
-    # False for an earlier release, which briefs its agents with proposals.
-    hides_proposals: bool = False
     # The admitted entries of reviewed projects that have no mark in the ledger yet, each with its maintainer.
     unmarked: list[tuple[SkippableEntry, str]] = []
 
 
-class SyncFollowUp(Struct, omit_defaults=True):
-    """Fact ids to check (see `SliceResult`), to erase and to end, once the facts in `awaited` are forgotten."""
+class SyncFollowUp(Struct):
+    """The ids of the facts to check after a peer's entries. See `SliceResult`."""
 
     peer: str
     versions: set[str] = set()
     imported: list[str] = []
-    awaited: list[str] = []
-    erased: list[str] = []
-    ended: list[str] = []
 
 
-# A device that first synced after a backup still has the facts. `forget` and the next restore must know of it.
-DEVICES = KeyedRecords(
-    "device",
-    _make_text_codec("API_KEY_NAME"),
-    _make_json_codec(DeviceRecord),
-    RecordFate(database="shared", on_restore="keys carried", on_forget="kept", on_hub_change="kept"),
-    "A device as its hub last saw it",
+DEVICES: Table[str, DeviceRecord] = Table(
+    "device", ("key_name",), DeviceRecord, nested=("sizes", "refusals", "admitted", "skipped", "unmarked")
 )
-FOLLOW_UPS = KeyedRecords(
-    "follow-up",
-    _make_text_codec("ID"),
-    _make_json_codec(SyncFollowUp),
-    _OF_THIS_NODE,
-    "The facts that a hub still has to check, erase or end after a device's entries",
-)
+FOLLOW_UPS: Table[str, SyncFollowUp] = Table("sync_follow_up", ("id",), SyncFollowUp, nested=("versions", "imported"))
 
 # Privacy and sharing
 
-_CARRIED_PRIVATE = RecordFate(database="private", on_restore="carried", on_forget="kept", on_hub_change="kept")
-_DERIVED_PRIVATE = RecordFate(database="private", on_restore="derived", on_forget="kept", on_hub_change="kept")
-_REVERTED_PRIVATE = RecordFate(database="private", on_restore="reverted", on_forget="kept", on_hub_change="kept")
-_PENDING_WORK = RecordFate(database="shared", on_restore="carried", on_forget="kept", on_hub_change="kept")
-
-IS_PRIVATE = SingleRecord("is_private", _ON, _CARRIED_PRIVATE, "Marks a private database and its copies")
-KEEPS_USER = SingleRecord("keeps_user", _ON, _CARRIED_PRIVATE, "The project `user` is private")
-KEEPS_EPISODES = SingleRecord("keeps_episodes", _ON, _CARRIED_PRIVATE, "New episodes are private")
-SHARED_LESSONS = KeyedRecords(
-    "shared lesson",
-    _PRIVATE_ID,
-    _make_pair_codec("SHARED_ID FACT_KEY"),
-    RecordFate(database="private", on_restore="derived", on_forget="deleted", on_hub_change="kept"),
-    "A shared lesson, and the episode that may quote it",
-)
-PROTECTED_REVISIONS = KeyedRecords(
-    "protected",
-    _make_text_codec("SHARED_ID"),
-    _NUMBER,
-    _REVERTED_PRIVATE,
-    "The revision of a shared fact that a person corrected or kept while it was private",
-)
-UNCHECKED_QUOTES = SingleRecord(
-    "unchecked quotes", _TIME, _PENDING_WORK, "A received erasure that private facts may still quote"
-)
+IS_PRIVATE: Column[bool] = Column("node_state", "is_private")
+KEEPS_USER: Column[bool] = Column("node_state", "keeps_user")
+KEEPS_EPISODES: Column[bool] = Column("node_state", "keeps_episodes")
+UNCHECKED_QUOTES: Column[str] = Column("node_state", "unchecked_quotes_at")
+PROTECTED_REVISIONS: Table[str, int] = Table("protected_revision", ("shared_id",), "revision")
 
 # The records that a restore leaves
 
@@ -351,49 +242,18 @@ class CarriedDismissal(Struct, frozen=True):
     restored_at: str
 
 
-_OF_DECISIONS = RecordFate(database="both", on_restore="derived", on_forget="kept", on_hub_change="kept")
-
-CARRIED_DISMISSALS = KeyedRecords(
-    "dismissed",
-    _FACT_ID,
-    _make_json_codec(CarriedDismissal),
-    _OF_DECISIONS,
-    "A decision against a fact that a restore repeated or dropped",
-)
-DISMISSALS_UNKNOWN_BEFORE = SingleRecord(
-    "dismissals unknown before", _TIME, _OF_DECISIONS, "Decisions up to this time were lost with a database"
-)
-DROPPED_RETRACTIONS = KeyedRecords(
-    "retracted",
-    _PRIVATE_ID,
-    _TIME,
-    _DERIVED_PRIVATE,
-    "A retracted version of an entry that stayed shared through a restore. The ledger no longer has its retraction",
-)
-UNDONE_SHARES = KeyedRecords(
-    "undone share", _BOTH_IDS, _TIME, _PENDING_WORK, "A restore made a shared fact private again"
-)
-UNDONE_REPLACEMENTS = KeyedRecords(
-    "undone replacement", _BOTH_IDS, _TIME, _PENDING_WORK, "A restore brought back a replaced private fact"
-)
-UNDONE_SHARE_HASHES = KeyedRecords(
-    "undone marks",
-    _PRIVATE_ID,
-    TextCodec[list[bytes]](
-        "HEX HEX …",
-        lambda hashes: " ".join(map(bytes.hex, hashes)),
-        lambda text: list(map(bytes.fromhex, text.split())),
-    ),
-    _CARRIED_PRIVATE,
-    "The keyed hashes of an entry whose share a restore undid",
-)
+CARRIED_DISMISSALS: Table[str, CarriedDismissal] = Table("carried_dismissal", ("fact_id",), CarriedDismissal)
+DISMISSALS_UNKNOWN_BEFORE: Column[str] = Column("node_state", "dismissals_unknown_before")
+DROPPED_RETRACTIONS: Table[str, str] = Table("dropped_retraction", ("private_id",), "at")
+UNDONE_SHARES: Table[tuple[str, str], str] = Table("undone_share", ("private_id", "shared_id"), "at")
+UNDONE_REPLACEMENTS: Table[tuple[str, str], str] = Table("undone_replacement", ("private_id", "shared_id"), "at")
 
 # The records of `cortex learn`
 
 AssessmentKind = Literal["passing", "outdated", "partly outdated", "repeat"]
 
 
-class LearnRecord(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class LearnRecord(Struct, frozen=True, kw_only=True):
     """A record of `cortex learn`. `run` is the run that wrote it, and undoing that run removes it."""
 
     run: str
@@ -499,59 +359,44 @@ class PrintedRequest(LearnRecord, frozen=True, kw_only=True):
     clients: tuple[str, ...] = ()
 
 
-LEARN_RUNS = KeyedRecords(
-    "learn run", _make_text_codec("RUN"), _make_json_codec(LearnRun), _DERIVED_PRIVATE, "A run of `cortex learn`"
+LEARN_RUNS: Table[str, LearnRun] = Table("learn_run", ("run",), LearnRun, nested=("recipients", "refusals", "left_out"))
+READ_TURNS: Table[str, ReadTurn] = Table("learn_turn", ("turn",), ReadTurn)
+FACT_ORIGINS: Table[str, FactOrigin] = Table("learn_origin", ("fact_id",), FactOrigin)
+USER_REPEATS: Table[tuple[str, str], UserRepeat] = Table("learn_repeat", ("fact_id", "turn"), UserRepeat)
+JUDGED_FACTS: Table[str, JudgedFact] = Table("learn_judged", ("fact_id",), JudgedFact)
+ASSESSMENTS: Table[str, Assessment] = Table("learn_assessment", ("fact_id",), Assessment, nested=("kept",))
+PRINTED_REQUESTS: Table[str, PrintedRequest] = Table(
+    "learn_request", ("code",), PrintedRequest, nested=("labels", "clients")
 )
-READ_TURNS = KeyedRecords(
-    "learn turn",
-    _make_text_codec("TURN"),
-    _make_json_codec(ReadTurn),
-    _DERIVED_PRIVATE,
-    "A turn that was sent. `state` is `read`, `rejected` or `undone`",
-)
-FACT_ORIGINS = KeyedRecords(
-    "learn fact", _FACT_ID, _make_json_codec(FactOrigin), _DERIVED_PRIVATE, "The turn from which a fact was learned"
-)
-USER_REPEATS = KeyedRecords(
-    "learn repeat",
-    _make_pair_codec("FACT_ID TURN"),
-    _make_json_codec(UserRepeat),
-    _REVERTED_PRIVATE,
-    "A turn in which the user said a fact again",
-)
-JUDGED_FACTS = KeyedRecords(
-    "learn judged", _FACT_ID, _make_json_codec(JudgedFact), _REVERTED_PRIVATE, "The revision that a model has seen"
-)
-ASSESSMENTS = KeyedRecords(
-    "learn mark",
-    _FACT_ID,
-    _make_json_codec(Assessment),
-    _REVERTED_PRIVATE,
-    "A model's assessment of a revision. `kept` has the character ranges that are still true",
-)
-PRINTED_REQUESTS = KeyedRecords(
-    "learn request",
-    _make_text_codec("CODE"),
-    _make_json_codec(PrintedRequest),
-    _REVERTED_PRIVATE,
-    "One of the last 20 printed requests",
-)
-
-RECORD_KINDS = tuple(kind for kind in globals().values() if isinstance(kind, SingleRecord | KeyedRecords))
 
 
 def has_learn_records(tx: Tx) -> bool:
-    """Check in one index lookup whether `cortex learn` has written to a database."""
-    return has_record_table(tx) and _has_rows(tx, "learn")
+    """Check whether `cortex learn` has written to a database."""
+    tables = (LEARN_RUNS, READ_TURNS, FACT_ORIGINS, USER_REPEATS, JUDGED_FACTS, ASSESSMENTS, PRINTED_REQUESTS)
+    schema = locate_records(tx)
+    query = " UNION ALL ".join(f"SELECT 1 FROM {schema}.{table.name}" for table in tables)
+    return query_value(tx, f"{query} LIMIT 1") is not None
 
 
 def clear_hub_records(tx: Tx) -> None:
     """Delete the records that describe the previous hub."""
-    for kind in RECORD_KINDS:
-        if kind.fate.on_hub_change == "deleted":
-            kind.clear(tx)
+    tx.execute("DELETE FROM main.hub_link")
+    EARLY_OBJECTIONS.clear(tx)
 
 
 def carry_records(replaced: Tx, restored: Tx) -> None:
-    for kind in RECORD_KINDS:
-        kind.carry_over(replaced, restored)
+    """Copy the records that outlive a restore unchanged."""
+    columns: list[Column[Any]] = [IS_PRIVATE, KEEPS_USER, KEEPS_EPISODES, UNCHECKED_QUOTES]
+    for column in columns:
+        if column.exists(replaced):
+            column.write(restored, column.read(replaced))
+    for table in (UNDONE_SHARES, UNDONE_REPLACEMENTS):
+        table.write_all(restored, table.read_all(replaced))
+    hashes = replaced.execute("SELECT private_id, mark FROM undone_share_hash")
+    restored.executemany("INSERT OR IGNORE INTO main.undone_share_hash VALUES (?, ?)", hashes)
+    # A device that first synced after the backup still has the facts. `forget` and the next restore must know of it.
+    for name in DEVICES.read_all(replaced).keys() - DEVICES.read_all(restored).keys():
+        DEVICES.write(restored, name, DeviceRecord())
+
+
+RECORD_TABLE = "node_state"

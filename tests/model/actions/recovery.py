@@ -12,7 +12,8 @@ from tests.model.world import Backup, World
 import cortex
 
 # More than either database has. A number beyond the last table counts on from the first.
-TABLES_MAX = 100
+TABLES_MAX = 120
+_DECISION_TABLES = ("learn_origin", "carried_dismissal", "node_state")
 
 
 def list_saved_databases(world: World) -> list[Path]:
@@ -183,7 +184,7 @@ def restore_damaged_database(world: World, database: Path, table: int | str) -> 
     name = destroy_root_page(database, table)
     code, output = world.run_command("restore", world.backup.path, exit_codes=(0, 1))
     is_private_lost = database == world.private_db and name == "revision"  # this table has the texts
-    if database == world.private_db and name == "hub_state":  # without its turn, a retracted fact may enter the review
+    if database == world.private_db and name in _DECISION_TABLES:  # a retracted fact may now enter the review
         for statement in world.expected.statements:
             if statement.state.status == "retracted":
                 statement.proposal = ()

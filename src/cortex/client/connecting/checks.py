@@ -14,7 +14,6 @@ from cortex.db.connect import connect_reader, query_value
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
 from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.memory.projects import private_record
-from cortex.memory.state_records import has_record_table
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret
 from cortex.ops.node_state import hub_state
@@ -37,7 +36,7 @@ def check_machine(settings: Settings) -> None:
     if not settings.db.exists():
         return
     with closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-        if has_record_table(tx) and hub_state.list_devices(tx):
+        if tx.table_exists("main", "sync_origin") and hub_state.list_devices(tx):
             raise Conflict("cannot connect a project on a hub that has devices", "connect with another CORTEX_HOME")
 
 
@@ -54,7 +53,7 @@ def refuse_own_key(settings: Settings, connection: Connection) -> None:
                     "that database needs no connection",
                 )
         hashed = hash_secret(connection.key)
-        if has_record_table(tx) and query_value(tx, "SELECT 1 FROM api_key WHERE hash = ?", (hashed,)):
+        if tx.table_exists("main", "api_key") and query_value(tx, "SELECT 1 FROM api_key WHERE hash = ?", (hashed,)):
             raise Conflict(
                 f"cannot connect a database to its own server: this API key was created in {settings.db}",
                 "that database needs no connection; if the server only has a copy of it, create a new key there",

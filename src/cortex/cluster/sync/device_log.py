@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ledger import chain, checkpoint, checkpoint_signing
 from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory.state_records import ABANDONED_POSITION, LOG_OWNER
+from cortex.memory.state_records import ABANDONED_ORIGIN, ABANDONED_SIZE, LOG_OWNER
 from cortex.ops.context import Context
 from cortex.ops.sync import hub_file
 
@@ -29,7 +29,8 @@ async def ensure_own_origin(ctx: Context) -> None:
         if LOG_OWNER.read(tx) != identity:
             return False
         sizes = {log.origin: log.size for log in chain.list_logs(tx)}
-        return sent is None or sizes.get(sent[0], 0) >= sent[1] or ABANDONED_POSITION.read(tx) == sent
+        abandoned = (ABANDONED_ORIGIN.read(tx), ABANDONED_SIZE.read(tx))
+        return sent is None or sizes.get(sent[0], 0) >= sent[1] or abandoned == sent
 
     def begin_new_origin(tx: Tx) -> None:
         if LOG_OWNER.read(tx) == hub_file.identify_by_host_name(ctx.settings):
@@ -39,7 +40,9 @@ async def ensure_own_origin(ctx: Context) -> None:
                 tx, chain.find_active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
             )
             LOG_OWNER.write(tx, identity)
-            ABANDONED_POSITION.write(tx, sent)
+            origin, size = sent or (None, None)
+            ABANDONED_ORIGIN.write(tx, origin)
+            ABANDONED_SIZE.write(tx, size)
 
     if not await ctx.database.read(is_origin_ours):
         await ctx.database.write(begin_new_origin)

@@ -32,7 +32,6 @@ from cortex.memory.learned.opening import NAMED_FACTS_MAX, open_records
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.memory.prompts import selection
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts, HookQuery
-from cortex.memory.state_records import has_record_table
 from cortex.memory.updates import reading
 from cortex.settings import Settings, get_default_project, holds_projects, project_detection
 
@@ -130,7 +129,7 @@ class HookFiles:
             yield None
             return
         with self._read(self.settings.private_db) as tx:
-            yield tx if has_record_table(tx) else None
+            yield tx if tx.table_exists("main", "member") else None
 
     def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
         """Return the ids of the server's facts that assessments and repeats depend on."""

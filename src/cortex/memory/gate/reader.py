@@ -8,6 +8,7 @@ from msgspec import Struct, structs
 from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.db.connect import Tx
+from cortex.db.old_records import locate_records
 from cortex.memory.facts import pins
 from cortex.memory.facts.application_data import HIDDEN_PREFIX
 from cortex.memory.gate import audience, patterns, states
@@ -67,6 +68,7 @@ class Reader(Struct, frozen=True, kw_only=True):
         # A hook may meet a database of CORTEX 4, which lacks the tables.
         if self.withheld <= ALWAYS or not tx.table_exists("main", "vote_tally"):
             return self
+        locate_records(tx)  # the condition on proposals reads the hub's report
         row: Any = tx.execute(_PROBE, (None if names is None else msgspec.json.encode(names).decode(),)).fetchone()
         absent: set[Withheld] = set()
         for is_found, probed in zip(row, _PROBES.values(), strict=True):

@@ -15,10 +15,10 @@ from cortex.memory.state_records import (
     LEARN_RUNS,
     READ_TURNS,
     USER_REPEATS,
-    KeyedRecords,
     LearnRecord,
     LearnRun,
     ReadTurn,
+    Table,
 )
 
 LEARNED_TAG = "learned"
@@ -50,7 +50,7 @@ def read_doubt(fact: Fact) -> str | None:
     return quote.doubt if quote else None
 
 
-def list_run_records[K, R: LearnRecord](tx: Tx, kind: KeyedRecords[K, R], run_id: str) -> dict[K, R]:
+def list_run_records[K, R: LearnRecord](tx: Tx, kind: Table[K, R], run_id: str) -> dict[K, R]:
     return {key: record for key, record in kind.read_all(tx).items() if record.run == run_id}
 
 

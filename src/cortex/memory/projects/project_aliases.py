@@ -16,7 +16,7 @@ from cortex.errors import Unavailable
 from cortex.memory.facts import change_order
 from cortex.memory.projects import projects
 from cortex.memory.projects.projects import ProjectRename
-from cortex.memory.state_records import DEVICES, LAST_SYNC, has_record_table
+from cortex.memory.state_records import DEVICES, LAST_SYNC
 from cortex.settings import Settings, holds_projects
 
 ALIASES_BYTES_MAX = 8 << 20
@@ -24,7 +24,7 @@ ALIASES_BYTES_MAX = 8 << 20
 
 def is_replicated(tx: Tx, settings: Settings) -> bool:
     """Check whether a rename would reach other machines: this is a device, a hub or a cluster member, or was one."""
-    if not has_record_table(tx):  # an old database is read here before it is migrated
+    if not tx.table_exists("main", "member"):  # an old database is read here before it is migrated
         return False
     if settings.has_hub_file or settings.hub_url or change_order.is_merged(tx):
         return True
@@ -75,7 +75,7 @@ def resolve_alias(aliases: Mapping[str, str], name: str) -> str:
 
 def find_present_name(tx: Tx, settings: Settings, name: str, *, has_key: bool = False) -> str:
     """Return the project that a name leads to in a database."""
-    if projects.find_number(tx, name) is not None or not has_record_table(tx):
+    if projects.find_number(tx, name) is not None or not tx.table_exists("main", "member"):
         return name
     return resolve_alias(read_aliases(tx, settings, has_key=has_key), name)
 

@@ -8,9 +8,10 @@ import msgspec
 from cortex.base.result import Result
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
+from cortex.db.old_records import locate_records
 from cortex.errors import Conflict, NotFound
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.memory.state_records import HAS_HUB_INCLUDES, has_record_table
+from cortex.memory.state_records import HAS_HUB_INCLUDES
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
@@ -152,8 +153,9 @@ def may_include(name: str) -> bool:
 
 def has_includes(tx: Tx) -> bool:
     # A hook reads a database without migrating it.
-    if not (tx.table_exists("main", "project_include") and has_record_table(tx)):
+    if not tx.table_exists("main", "project_include"):
         return False
+    locate_records(tx)
     return bool(query_value(tx, f"SELECT EXISTS (SELECT 1 FROM project_include) OR {HAS_HUB_INCLUDES}"))
 
 

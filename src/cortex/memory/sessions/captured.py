@@ -7,12 +7,14 @@ import itertools
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from msgspec import Struct
+
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
-from cortex.memory.state_records import SHARED_LESSONS
+from cortex.memory.state_records import Table
 from cortex.memory.statements.identity import are_identical, identify_statement
 
 LESSON_TAG = "unconfirmed"
@@ -52,12 +54,15 @@ class CapturedLesson(NamedTuple):
     text: str
 
 
-class SharedLesson(NamedTuple):
+class SharedLesson(Struct, frozen=True):
     """The link from a shared lesson to its episode. It holds no text, since forgetting elsewhere could not erase it."""
 
     private_id: str
     shared_id: str
     session_key: str
+
+
+_SHARED_LESSONS: Table[str, SharedLesson] = Table("shared_lesson", ("private_id",), SharedLesson)
 
 
 def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
@@ -88,21 +93,21 @@ def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
     """Check whether this lesson was forgotten in the project. Moving it to the shared database does not count."""
     fact_id = choose_lesson_id(tx, project, text)
     has_text = query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
-    return is_used(tx, fact_id) and not has_text and SHARED_LESSONS.read(tx, fact_id) is None
+    return is_used(tx, fact_id) and not has_text and _SHARED_LESSONS.read(tx, fact_id) is None
 
 
 def list_shared_lessons(tx: Tx) -> list[SharedLesson]:
     """Return the lessons that were moved to the shared database and have not been forgotten on this machine since."""
-    return [SharedLesson(private_id, *link) for private_id, link in SHARED_LESSONS.read_all(tx).items()]
+    return list(_SHARED_LESSONS.read_all(tx).values())
 
 
 def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    SHARED_LESSONS.write(tx, lesson.private_id, (lesson.shared_id, lesson.session_key))
+    _SHARED_LESSONS.write(tx, lesson.private_id, lesson)
 
 
 def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
     """Drop the record of a shared lesson. The lesson then counts as forgotten."""
-    SHARED_LESSONS.delete(tx, lesson.private_id)
+    _SHARED_LESSONS.delete(tx, lesson.private_id)
 
 
 def is_from_session(tags: list[str], key: str | None) -> bool:

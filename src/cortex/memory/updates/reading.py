@@ -10,6 +10,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
+from cortex.db.old_records import locate_records
 from cortex.memory.facts.repeats import MARKS_OF_FACT
 from cortex.memory.gate import scopes, unvouched
 from cortex.memory.gate.filters import Filters
@@ -100,6 +101,7 @@ def widen_filters(source: Source) -> Source:
 
 def add_placeholder_tables(tx: Tx) -> None:
     """Create temporary tables so that an unmigrated database can be read. It then appears to have no links."""
+    locate_records(tx)
     if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_link'") is None:
         tx.execute(_EMPTY_TABLES)
     if query_value(tx, "SELECT 1 FROM sqlite_schema WHERE name = 'fact_by_tail'") is None:

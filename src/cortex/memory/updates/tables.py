@@ -136,8 +136,6 @@ def queue_range(tx: Tx, after: int, last: int) -> None:
 def retire_revision(tx: Tx, row_id: int) -> None:
     """Dequeue a retired revision. Its links stay, since traversals and history queries still use them."""
     tx.execute(f"DELETE FROM link_queue WHERE task IN ({FRESH}, {BACKLOG}) AND revision_id = ?", (row_id,))
-    # Only older releases write this table. Its vectors must not outlive their text.
-    tx.execute("DELETE FROM outcome_vector WHERE revision_id = ?", (row_id,))
 
 
 def remove_revision(tx: Tx, row_id: int) -> None:
@@ -211,7 +209,7 @@ def adopt_rules(tx: Tx) -> None:
 
 def rebuild(tx: Tx) -> None:
     """Delete all link data, flag definite status reports and headers again, and queue all facts."""
-    for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress", "outcome_vector"):
+    for table in ("revision_trait", "fact_repeat", "fact_link", "link_progress"):
         tx.execute(f"DELETE FROM {table}")
     tx.execute("DELETE FROM link_queue")
     last = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")

@@ -4,7 +4,6 @@ A restore cannot know whether that node will ever sync again, so it brings back 
 delivers the shared fact, the share is completed a second time. So is the replacement of a private fact by a shared one.
 """
 
-from collections import defaultdict
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
@@ -20,7 +19,7 @@ from cortex.memory.facts import file_parts, lookup
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured
-from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARE_HASHES, UNDONE_SHARES
+from cortex.memory.state_records import UNDONE_REPLACEMENTS, UNDONE_SHARES
 from cortex.memory.versions import histories, replacements
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
@@ -49,7 +48,7 @@ class ShareCompleted(Command[None], frozen=True, kw_only=True, tag="share_comple
         if is_lost or histories.find_shared_id(tx, self.private_id) is not None:
             rows = [(keyed_hash, self.private_id) for keyed_hash in _read_hashes(tx, self.private_id)]
             tx.executemany("INSERT OR IGNORE INTO forgotten_part VALUES (?, ?)", rows)
-        UNDONE_SHARE_HASHES.delete(tx, self.private_id)
+        tx.execute("DELETE FROM undone_share_hash WHERE private_id = ?", (self.private_id,))
 
 
 def record_lost_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str, project: str) -> None:
@@ -62,16 +61,14 @@ def record_lost_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str,
 
 def set_hashes_aside(replaced: Tx, restored: Tx, private_ids: Collection[str]) -> None:
     """Keep the hashes that identify the entries of undone shares. They hold nothing back while they are set aside."""
-    hashes = defaultdict(list)
-    rows: Any = replaced.execute("SELECT mark, fact_id FROM forgotten_part")
-    for keyed_hash, fact_id in rows:
-        if fact_id in private_ids:
-            hashes[fact_id].append(keyed_hash)
-    UNDONE_SHARE_HASHES.write_all(restored, hashes)
+    rows: Any = replaced.execute("SELECT fact_id, mark FROM forgotten_part")
+    hashes = [(fact_id, keyed_hash) for fact_id, keyed_hash in rows if fact_id in private_ids]
+    restored.executemany("INSERT OR IGNORE INTO main.undone_share_hash VALUES (?, ?)", hashes)
 
 
 def _read_hashes(tx: Tx, private_id: str) -> set[bytes]:
-    return set(UNDONE_SHARE_HASHES.read(tx, private_id) or ())
+    rows: Any = tx.execute("SELECT mark FROM undone_share_hash WHERE private_id = ?", (private_id,))
+    return {keyed_hash for (keyed_hash,) in rows}
 
 
 async def complete_shares(ctx: Context) -> None:
