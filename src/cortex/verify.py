@@ -69,7 +69,7 @@ _NUMBER = "(0|[1-9][0-9]{0,15})"
 _TIME = r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3]):[0-9]{2}:[0-9]{2}\.[0-9]{6}"
 _LEAF = re.compile(
     rf'{{"actor":{_TEXT},"batch":{_NUMBER},"batch_n":{_NUMBER},"digest":(null|{_TEXT}),"idx":{_NUMBER},'
-    rf'"kind":"(origin|fact|revise|retract|erase|rename|import)","parent":(?:null|{_TEXT}),'
+    rf'"kind":"(origin|fact|revise|retract|restore|erase|rename|import)","parent":(?:null|{_TEXT}),'
     rf'"prev":"([0-9a-f]{{64}})","project":(?:null|{_TEXT}),"rev":(?:null|{_TEXT}),"subject":(null|{_TEXT}),'
     rf'"ts":"({_TIME})Z","v":1}}'
 )
@@ -927,7 +927,7 @@ def _follow_proof(hashed: bytes, index: int, size: int, proof: list[bytes]) -> b
     return hashed
 
 
-_CHANGES = {"fact": "stored", "revise": "revised", "retract": "retracted", "erase": "erased"}
+_CHANGES = {"fact": "stored", "revise": "revised", "retract": "retracted", "restore": "restored", "erase": "erased"}
 # The subjects of the marks with which a server records admissions. It derives their actor from the credential.
 _ADMITTED = "fffffc30"
 _POLICY_SET = "fffffc31"
@@ -1428,7 +1428,8 @@ def _check_proof(document: dict[str, Any], options: _Options, report: Report) ->
     entry = json.loads(line.decode()) if leaf else {}
     # Use the field names of a ballot, so that the proof of a vote can be matched with the proof of its fact.
     joins = {"fact": "subject", "fact_digest": "digest", "author": "actor"}.items()
-    fields = {name: entry[member] for name, member in joins} if entry.get("kind") in ("fact", "revise") else {}
+    is_revision = entry.get("kind") in ("fact", "revise", "restore")
+    fields = {name: entry[member] for name, member in joins} if is_revision else {}
     with_text = ""
     if leaf and disclosure is not None:
         fields.update(_check_disclosed_fact(leaf, disclosure, report))

@@ -281,14 +281,14 @@ def test_revise_opens_the_editor(added: str | None, code: int, text: str, monkey
 
 
 @private_too
-@pytest.mark.parametrize("forgotten", [0, 1, 2])
+@pytest.mark.parametrize("forgotten", [0, 1])
 def test_any_id_erases_a_restored_and_moved_fact(
     place: Path, home: Path, word: str, private: str, forgotten: int
 ) -> None:
     first = ask(f"store 'The {word} sleeps' --type decision --tag zoo {private}")
     say(f"pin {first['id']}")
     say(f"retract {first['id']}")
-    restored = ask(f"retract {first['id']} --undo")
+    assert ask(f"retract {first['id']} --undo")["id"] == first["id"]
     assert "not retracted" in say(f"retract {first['id']} --undo", 1)
 
     moved = ask(f"revise {first['id']} 'The {word} is awake' --project zoo")
@@ -299,7 +299,7 @@ def test_any_id_erases_a_restored_and_moved_fact(
     assert moved["id"][-8:] in say(f"retract {first['id']} --undo", 1)
     shared = b"".join(path.read_bytes() for path in (place, Path(f"{place}-wal")) if path.exists())
     assert bool(private) == (word.encode() not in shared)
-    say(f"forget {(first, restored, moved)[forgotten]['id']}")
+    say(f"forget {(first, moved)[forgotten]['id']}")
     assert not is_on_disk(word, home, place.parent)
     assert ask("ledger verify")["ok"]
 

@@ -204,7 +204,7 @@ def test_script_lists_decides_and_undoes() -> None:
     assert "pass --yes" in run("review", "--kind", "junk", "--decide", "retract", code=1)
     run("review", "--kind", "junk", "--decide", "retract", "--yes")
     assert list_current() == {NEW}
-    assert run("review", "--undo").count("was restored as") == 3
+    assert run("review", "--undo").count("was restored") == 3
     run("review", "--undo")
     assert list_current() == {OLD, NEW, *JUNK}
 
@@ -286,7 +286,7 @@ def test_client_of_a_node_reviews_its_private_facts_too(home: Path, monkeypatch:
         [retracted] = json.loads(drive(["review", items[3]["id"], "--decide", "retract", "--json"])[1])["outcomes"]
         run("review", items[0]["id"], "--decide", "replace")
         assert list_current() == {NEW, *JUNK[:2]}
-        assert "was restored as" in run("review", "--undo", retracted["undo"], "0" * 16, code=1)
+        assert "was restored" in run("review", "--undo", retracted["undo"], "0" * 16, code=1)
         run("review", "--undo")
         assert list_current() == {OLD, NEW, *JUNK}
 

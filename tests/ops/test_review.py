@@ -16,7 +16,8 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.review import updates, waiting
 from cortex.memory.sessions import captured
 from cortex.memory.updates import reading
-from cortex.ops.facts.commands import FactRetracted, FactsStored
+from cortex.ops.facts.commands import FactRetracted
+from cortex.ops.facts.copying import FactRestored
 from cortex.ops.permissions import Permissions
 from cortex.ops.review.files import ReviewFiles
 from cortex.ops.review.model import ReviewItem, ReviewOutcome
@@ -600,7 +601,7 @@ def test_interrupted_decision_and_undo_lose_no_fact(memory: Memory) -> None:
         class InterruptedJournal:
             async def commit(self, command):
                 result = await own.journal.commit(command)
-                if isinstance(command, FactRetracted | FactsStored) and not task.cancelling():
+                if isinstance(command, FactRetracted | FactRestored) and not task.cancelling():
                     task.cancel()  # as Ctrl-C does
                     await asyncio.sleep(0)
                 return result

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from contextlib import closing, nullcontext, suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -66,14 +66,6 @@ def list_texts(memory: Any) -> list[str]:
 def find_traces(world: World, word: bytes = b"orlovic") -> list[str]:
     world.close_memory()
     return [one.name for one in world.state_folder.rglob("*") if one.is_file() and word in one.read_bytes().lower()]
-
-
-def retract_and_undo(memory: Any) -> tuple[str, str]:
-    with cortex.open(agent="codex") as agent:
-        first = agent.store(opens_at(8)).id
-    assert memory.review_decide([memory.review().items[0].id], "retract").ok
-    assert memory.review_undo().ok
-    return first, memory.list_facts()[0].id
 
 
 def without_links() -> Any:
@@ -197,10 +189,10 @@ def test_a_key_a_replacement_and_similarity_join_nothing(memory: Any) -> None:
 
 
 @pytest.mark.parametrize("named", [0, 1])
-@pytest.mark.parametrize("is_linked", [False, True])
-def test_forget_erases_both_sides_of_an_undo(world: World, memory: Any, named: int, is_linked: bool) -> None:
-    with without_links() if not is_linked else nullcontext():
-        ids = retract_and_undo(memory)
+def test_forget_erases_both_sides_of_an_unlinked_undo(world: World, memory: Any, named: int) -> None:
+    first = memory.store(opens_at(8))
+    memory.retract(first.id)
+    ids = (first.id, memory.store(first.content, valid_from=first.valid_from).id)  # the earliest releases' undo
 
     assert memory.forget(ids[named]).state == "scrubbed"
     assert find_traces(world) == []

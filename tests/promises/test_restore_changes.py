@@ -121,6 +121,24 @@ def test_share_and_undo_without_recorded_links_are_recognized(
     assert list_texts() == [MINE, GRAZ]
 
 
+@pytest.mark.parametrize("is_damaged", [False, True])
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_retraction_is_repeated_unless_it_was_undone(home: Path, is_undone: bool, is_damaged: bool) -> None:
+    fact = store(GRAZ)
+    ask("retract", fact)
+    ask("retract", fact, "--undo")
+    ask("backup", "b")
+    ask("retract", fact)
+    if is_undone:
+        ask("retract", fact, "--undo")
+    if is_damaged:
+        destroy_root_page(home / "cortex.db", "revision")
+
+    ask("restore", "b")
+
+    assert list_texts() == [GRAZ] * is_undone
+
+
 def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:
     store(GRAZ)
     ask("backup", "b")

@@ -53,3 +53,32 @@ def test_changes_by_an_earlier_release_stay_whole(tmp_path: Path, monkeypatch: p
 
     shutil.copytree(old_home, home, ignore=shutil.ignore_patterns("cortex.db"))
     assert "looks forgotten" in ask("restore", "plain", code=1)["warnings"][-1]
+
+
+OLD_UNDO = """
+import cortex
+
+with cortex.open() as memory:
+    first = memory.store("Orlo is ill")
+    memory.retract(first.id)
+    print(first.id, memory.unretract(first.id).id)
+"""
+
+
+@pytest.mark.system
+@pytest.mark.parametrize("forgotten", [0, 1])
+def test_undo_that_stored_a_copy_stays_one_history(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, forgotten: int
+) -> None:
+    variables = use_release("09ed3a59")
+    home = set_up_machine(tmp_path, monkeypatch)
+    ids = subprocess.check_output([sys.executable, "-c", OLD_UNDO], env=os.environ | variables, text=True).split()
+
+    ask("retract", ids[0], "--undo", code=1)
+    ask("retract", ids[0])
+    assert ask("retract", ids[0], "--undo")["id"] == ids[1]
+    assert list_texts() == ["Orlo is ill"]
+    ask("ledger", "verify")
+
+    ask("forget", ids[forgotten])
+    assert b"Orlo" not in (home / "cortex.db").read_bytes()

@@ -183,7 +183,7 @@ class Federation:
 
     def undo_retraction(self, publisher: Publisher) -> None:
         statement = self._choose(publisher, lambda each: each.is_retracted and _is_plain(each))
-        statement.id = ask(publisher.server, f"POST /v1/facts/{statement.id}/unretract")["id"]
+        assert ask(publisher.server, f"POST /v1/facts/{statement.id}/unretract")["id"] == statement.id
         statement.is_retracted = False
         self._record_change(publisher, statement)
 

@@ -120,7 +120,7 @@ def test_fact_that_returns_during_a_refresh_is_not_doubled(pair: Pair) -> None:
     assert pair.refresh().changes.revised == 0
 
 
-def test_fact_that_came_back_is_erased_in_all_its_copies(pair: Pair) -> None:
+def test_fact_that_came_back_is_erased_with_its_earlier_text(pair: Pair) -> None:
     pair.publisher.call(r.ReviseFact(id=pair.secret.id, valid_from="2020-01-01", valid_until="2021-01-01"))
     pair.refresh()
     pair.publisher.call(r.ReviseFact(id=pair.secret.id, content="Nothing to see", clear=["valid_until"]))
@@ -128,8 +128,21 @@ def test_fact_that_came_back_is_erased_in_all_its_copies(pair: Pair) -> None:
 
     pair.publisher.call(r.ForgetFact(id=pair.secret.id))
 
-    assert pair.refresh().changes.erased == 2
+    assert pair.refresh().changes.erased == 1
     assert not pair.has_secret()
+
+
+def test_undone_retraction_brings_back_the_same_copy(pair: Pair) -> None:
+    copies = "SELECT fact_id FROM revision WHERE retired_at IS NULL ORDER BY 1"
+    before = pair.reader.column(copies)
+    pair.publisher.call(r.RetractFact(id=pair.rule.id))
+    pair.refresh()
+
+    pair.publisher.call(r.UnretractFact(id=pair.rule.id))
+
+    assert pair.refresh().changes.added == 1
+    assert pair.reader.column(copies) == before
+    assert pair.reader.call(r.VerifyLedger()).ok
 
 
 def test_long_texts_arrive_in_several_pages(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -25,7 +25,7 @@ _DROPPED = (
 # An erased fact has no revisions left, but its ledger entries have their times.
 _DROPPED_AND_ERASED = (
     "SELECT o.subject, o.ts FROM replaced.fact AS f JOIN replaced.transactions AS o ON o.subject = f.id"
-    " WHERE f.erased_at IS NOT NULL AND o.kind IN ('fact', 'revise')"
+    " WHERE f.erased_at IS NOT NULL AND o.rev IS NOT NULL"
     " AND NOT EXISTS (SELECT 1 FROM main.transactions WHERE subject = o.subject AND rev = o.rev)"
 )
 _DROPPED_VOTES = (
@@ -78,7 +78,7 @@ def describe_dropped_votes(side: Side) -> list[str]:
 
 
 def read_current_text(tx: Tx, fact_id: str) -> str | None:
-    """Return what a statement says now, or None if it was recalled. An undone retraction has given it a new id."""
+    """Return what a statement says now, or None if it was recalled. It may have a new id."""
     version = read_version(tx, histories.list_versions(tx, fact_id)[-1])
     if version is None or version.retired_at or version.has_ended() or version.is_shadowed(tx):
         return None

@@ -12,6 +12,7 @@ from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.exchange.heads import parse_size
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
+from cortex.memory.changes.facts import IS_UNDONE
 from cortex.memory.checks import fact_texts
 from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import FIRST_KEY, IS_COPY
@@ -36,8 +37,9 @@ _MOVED_PROJECTS = (
     " WHERE old.name <> new.name"
 )
 _OTHER_USERS = f"SELECT 1 FROM main.api_key WHERE name <> ? AND {VALID} UNION ALL SELECT 1 FROM main.person"
+_RETRACTIONS = f"SELECT t.subject, t.ts, t.log, t.idx FROM transactions AS t WHERE kind = 'retract' AND NOT {IS_UNDONE}"
 _RETRACTED_BY_PERSON = (
-    "SELECT 1 FROM transactions AS r WHERE r.subject = ? AND r.kind = 'retract'"
+    f"SELECT 1 FROM ({_RETRACTIONS}) AS r WHERE r.subject = ?"
     f" AND NOT coalesce(({file_parts.build_is_import_sql('r.log', 'r.idx')}), 0)"
 )
 
@@ -281,7 +283,7 @@ class Side:
         """The facts with a retraction that was neither undone nor part of a move."""
         if self.current is None:
             return set()
-        rows: Any = self.current.execute("SELECT subject, ts FROM transactions WHERE kind = 'retract'")
+        rows: Any = self.current.execute(f"SELECT subject, ts FROM ({_RETRACTIONS})")
         retracted = dict(rows)
         rows = self.current.execute(
             f"SELECT digest, ts FROM transactions AS m WHERE {is_of_kind_sql(UNDO_STEP)}"

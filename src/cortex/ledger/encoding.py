@@ -13,7 +13,10 @@ from cortex.errors import Invalid, TooLarge
 from cortex.ledger.fact_fields import FACT_FIELDS, FACT_PREFIX
 
 VERSION = 1
-KINDS = frozenset({"origin", "fact", "revise", "retract", "erase", "rename", "import"})
+# The kinds of entry that record a revision. A `restore` follows a retracted one, and so brings its fact back.
+REVISION_KINDS = ("fact", "revise", "restore")
+FACT_KINDS = (*REVISION_KINDS, "retract", "erase")
+KINDS = frozenset({"origin", *FACT_KINDS, "rename", "import"})
 
 _NULL_LENGTH = b"\xff" * 8
 _INTEGER_MAX = limits.SEQ_MAX

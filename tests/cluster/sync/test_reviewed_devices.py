@@ -215,6 +215,19 @@ def test_admin_skips_the_changes_that_were_held_back(hub: Site, unaware: Site, r
     assert not hub.call(r.ShowFact(id=rule)).pinned
 
 
+@pytest.mark.parametrize("skip", [False, True])
+def test_undo_returns_a_fact_only_if_it_is_admitted(hub: Site, unaware: Site, rule: str, skip: bool) -> None:
+    hub.call(r.RetractFact(id=rule))
+    unaware.sync()
+    unaware.call(r.UnretractFact(id=rule))
+    assert_held_back(unaware, hub, "hub admit laptop")
+
+    hub.call(r.AdmitEntries(device="laptop", skip=skip))
+    unaware.sync()
+
+    assert hub.texts() == ([] if skip else [RULE])
+
+
 def trace(hub: Site, fact_id: str) -> str:
     path = hub.folder / f"{fact_id}.zip"
     hub.call(r.ExportLedger(path=str(path)))

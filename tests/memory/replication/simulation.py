@@ -24,6 +24,7 @@ from cortex.memory.replication import erasures, rejoin
 from cortex.ops.cluster.conflicts import ConflictSettled, SettleConflict
 from cortex.ops.erasure.commands import FactsErased
 from cortex.ops.facts.commands import ImportAdvanced
+from cortex.ops.facts.copying import FactRestored
 
 STEPS = 45
 LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)
@@ -31,7 +32,7 @@ LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)
 EVENTS = {
     "store": 12, "revise": 22, "retract": 5, "forget": 4, "rename": 4, "import_file": 1, "settle": 3, "exchange": 32,
     "deliver_late": 4, "partition": 2, "back_up": 3, "restore": 2, "restart": 1, "copy_file": 1, "set_clock": 5,
-    "inspect": 4, "forget_and_restore": 1,
+    "inspect": 4, "forget_and_restore": 1, "undo": 4,
 }  # fmt: skip
 
 
@@ -139,6 +140,13 @@ class World:
         node.retract(fact_id := self.pick_fact(node))
         assert lookup.get_current(node.tx, fact_id).retired_at, "own retraction lost"
 
+    def undo(self, node: Replica) -> None:
+        if rows := node.rows("SELECT fact_id FROM revision GROUP BY 1 HAVING count(retired_at) = count(*)"):
+            (fact_id,) = self.random.choice(rows)
+            node.commit(FactRestored, fact_id=fact_id)
+            assert lookup.get_current(node.tx, fact_id).retired_at is None, "own undo lost"
+            self.counts["undone"] += 1
+
     def forget(self, node: Replica) -> None:
         if self.random.random() < 0.7:
             node.forget(self.pick_fact(node))
@@ -239,7 +247,8 @@ class World:
             return
         copy.key = node.key
         copy.store("only the copy has this")
-        for change in self.random.choices((self.revise, self.retract, self.forget, self.rename, self.restart), k=4):
+        changes = (self.revise, self.retract, self.undo, self.forget, self.rename, self.restart)
+        for change in self.random.choices(changes, k=4):
             with suppress(Conflict, NotFound):
                 change(copy)
         current_query = "SELECT fact_id, content FROM revision WHERE retired_at IS NULL ORDER BY 1"

@@ -23,7 +23,7 @@ CHUNKS = mark_cases([(first,) for first in range(0, SOAK_SEEDS, CHUNK)], lambda 
 def test_nodes_agree_after_any_faults(first: int, node_keys: Path) -> None:
     counts = sum((run_seed(seed, node_keys) for seed in range(first, first + CHUNK)), Counter[str]())
 
-    assert {"conflicts", "late", "restored"} <= counts.keys()
+    assert {"conflicts", "late", "restored", "undone"} <= counts.keys()
 
 
 R = "memory.replication."

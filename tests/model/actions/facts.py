@@ -83,7 +83,7 @@ def retract(world: World, statement: Statement) -> None:
 @action(select_current(), weight=2)
 def retract_and_undo(world: World, statement: Statement) -> None:
     world.memory.retract(statement.id)
-    world.memory.unretract(statement.id)
+    assert world.memory.unretract(statement.id).id == statement.id, "an undo has changed the id"
 
 
 @action(is_private=(False, True))
@@ -183,6 +183,7 @@ def review(world: World, statement: Statement, decision: str, *, undo: bool) -> 
     check_laptop(world)
     result = world.memory.review_undo()
     assert result.ok, f"REFUSED: {result}"
+    assert world.memory.show(statement.id).retired_at is None, "an undo has changed the id"
     statement.change(status="current", markers=before.markers, is_adopted=before.is_adopted, retracted=before.retracted)
 
 

@@ -163,8 +163,7 @@ def unretract(world: AdmissionWorld, fact: Fact, by: str) -> None:
     """Bring a fact back. That admits nothing, so a proposal must return as one."""
     by = _choose_caller(world, fact, by)
     if restored := world.attempt(by, f"POST /v1/facts/{fact['id']}/unretract"):
-        writers = world.expected.contents.writers
-        writers.setdefault(restored["id"], writers.get(fact["id"], name_person(by)))
+        assert restored["id"] == fact["id"], "an undo has changed the id"
         world.retracted.remove(fact)
         world.allow_changes(by)
         if world.may_write(by, fact["project"]) and not is_labelled(fact):  # A restore may have undone its admission.

@@ -153,7 +153,7 @@ class RetractCommand(RemoveCommand):
     """The `retract` command, which can also undo a retraction."""
 
     def _build_options(self) -> list[click.Parameter]:
-        undo = click.Option(["--undo"], is_flag=True, help="Bring back a retracted fact, under a new id.")
+        undo = click.Option(["--undo"], is_flag=True, help="Bring back a retracted fact.")
         return [*super()._build_options(), undo]
 
     def _run(self, **options: object) -> int:

@@ -56,7 +56,7 @@ _BY_IDS = (
     " CROSS JOIN project AS p ON p.id = r.project_id WHERE r.retired_at IS NULL"
 )
 _BATCHES = (
-    f"SELECT t.log, t.batch, ({file_parts.build_is_import_sql('r.log', 'r.idx')}) FROM revision AS r"
+    f"SELECT t.log, t.batch, ({file_parts.build_is_import_sql('r.log', 'r.idx')}), t.kind FROM revision AS r"
     " CROSS JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx WHERE r.fact_id = ? ORDER BY r.number"
 )
 
@@ -262,5 +262,6 @@ def list_user_edits(tx: Tx, history: Sequence[Fact], *, restored: bool = True) -
         for (before, after), (earlier, later) in zip(
             itertools.pairwise(history), itertools.pairwise(batches), strict=False
         )
+        if later[3] != "restore"
         if not later[2] or (restored and earlier[:2] == later[:2])
     ]

@@ -292,6 +292,7 @@ class EntryJudge:
         own = [fact for fact_id in ids for fact in lookup.read_history(self._tx, fact_id)[-1:]]
         if new.retracted or not all(fact.retired_at for fact in own):
             return ""
+        own = [fact for fact in own if not restored_facts.is_undone_at_source(self._tx, fact, new)]
         is_withdrawn = any(not query_value(self._tx, _RETRACTED_AS_MISSING, (one.id, one.revision)) for one in own)
         return "it was retracted here" if is_withdrawn else ""
 

@@ -43,7 +43,7 @@ _RETIRED = (
 _LAST_ENTRY = (
     "SELECT coalesce(retired_log, log), coalesce(retired_idx, idx) FROM revision WHERE fact_id = ? AND number = ?"
 )
-# A retracted fact, and the copy with which the retraction was undone.
+# A retracted fact, and the copy with which an earlier release undid the retraction.
 _ORIGINAL = (
     "SELECT r.fact_id FROM revision AS c CROSS JOIN revision AS r INDEXED BY revision_retired"
     " ON r.project_id = c.project_id AND r.retired_at <= c.recorded_at"

@@ -11,6 +11,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
+from cortex.ledger.encoding import REVISION_KINDS
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL, SHARED_AGAIN
 from cortex.memory.admission import policy, proposals
 from cortex.memory.admission.writers import ProjectWriter
@@ -45,7 +46,7 @@ def guard_command(tx: Tx, log: LogAppender, writer: ProjectWriter) -> None:
         admitter = name_admitter(project)
         if admitter is None:
             _check_entry(tx, log, entry, project, writer.person)
-        elif entry.kind in ("fact", "revise"):
+        elif entry.kind in REVISION_KINDS:
             admissions.append((entry, admitter))
     _record_admissions(tx, log, admissions)
 
@@ -56,7 +57,7 @@ def _record_admissions(tx: Tx, log: LogAppender, written: Sequence[tuple[Pending
         row: Any = tx.execute(_WRITTEN, (entry.placed.rev,)).fetchone()
         is_proposal, is_same_statement, was_proposal = row
         is_withdrawn = is_proposal and entry.kind == "revise" and not was_proposal
-        is_admitted = not is_proposal and (was_proposal or not is_same_statement)
+        is_admitted = not is_proposal and (was_proposal or not is_same_statement or entry.kind == "restore")
         if not (is_admitted or is_withdrawn):
             continue
         if log.actor != admitter or len(log.entries) == limits.LEDGER_BATCH_MAX:

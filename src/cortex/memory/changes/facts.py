@@ -31,6 +31,11 @@ TAIL_GROUP_ROWS = 8_000
 
 # An SQL condition on `revision` that covers both parts of the fingerprint index: recent rows and older rows.
 FINGERPRINTED = "(is_recent = 1) IN (0, 1) AND retired_at IS NULL"
+# True if a `retract` entry aliased `t` was undone.
+IS_UNDONE = (
+    "EXISTS (SELECT 1 FROM transactions AS u WHERE u.subject = t.subject AND u.kind = 'restore'"
+    " AND u.parent = t.parent)"
+)
 _IS_TAKEN = f"SELECT 1 FROM revision WHERE {FINGERPRINTED} AND fingerprint = ?"
 
 
@@ -106,15 +111,18 @@ def revise(tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | No
 
 
 def add_revision(
-    tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None
+    tx: Tx, log: LogAppender, new: RevisionContent, if_revision: int | None, *, may_restore: bool = False
 ) -> tuple[RevisionContent, int, EntryPosition]:
-    """Revise a fact without building the result. Return the stored revision, its number and its ledger position."""
-    row_id, number, rev, project_id = _read_current(tx, new.id, if_revision)
+    """Revise a fact without building the result. Return the stored revision, its number and its ledger position.
+
+    With `may_restore`, a retracted fact comes back. Its retraction stays, so `known_at` still shows the gap.
+    """
+    row_id, number, rev, project_id, is_retracted = _read_latest(tx, new.id, if_revision, may_be_retracted=may_restore)
     new = structs.replace(
         new, project=_read_project_name(tx, project_id)
     )  # the project may have been renamed in the meantime
     position = log.add(
-        "revise",
+        "restore" if is_retracted else "revise",
         subject=new.id,
         project=new.project,
         digest=compute_fact_digest(new.salt, get_fact_fields(new)),
@@ -122,8 +130,9 @@ def add_revision(
         versioned=True,
     )
     fingerprint = near_duplicates.compute_fingerprint(new.content)
-    passes_on = derived_data.can_pass_on(tx, row_id, new)
-    _retire(tx, row_id, position, keeps_entities=passes_on)
+    passes_on = not is_retracted and derived_data.can_pass_on(tx, row_id, new)
+    if not is_retracted:
+        _retire(tx, row_id, position, keeps_entities=passes_on)
     duplicate_key = compute_duplicate_key(project_id, new.type, new.key, new.thread, new.seq, new.content)
     next_id = _write_revision(tx, new, project_id, number + 1, rev, position, log.actor, duplicate_key, fingerprint)
     if passes_on:
@@ -132,7 +141,7 @@ def add_revision(
 
 
 def retract(tx: Tx, log: LogAppender, fact_id: str, if_revision: int | None) -> Fact:
-    row_id, _, rev, project_id = _read_current(tx, fact_id, if_revision)
+    row_id, _, rev, project_id, _ = _read_latest(tx, fact_id, if_revision)
     position = log.add("retract", subject=fact_id, project=_read_project_name(tx, project_id), parent=rev)
     _retire(tx, row_id, position)
     return lookup.get_revision(tx, row_id)
@@ -172,7 +181,9 @@ def date_from_recording(new: RevisionContent, recorded_at: str) -> RevisionConte
     return structs.replace(new, valid_from=since)
 
 
-def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, int, str, int]:
+def _read_latest(
+    tx: Tx, fact_id: str, if_revision: int | None, *, may_be_retracted: bool = False
+) -> tuple[int, int, str, int, bool]:
     row = tx.execute(
         "SELECT id, number, rev, project_id, retired_at FROM revision WHERE fact_id = ? ORDER BY number DESC LIMIT 1",
         (fact_id,),
@@ -184,9 +195,9 @@ def _read_current(tx: Tx, fact_id: str, if_revision: int | None) -> tuple[int, i
         raise RevisionConflict(
             f"fact {fact_id} is at revision {number}, not {if_revision}", "read it again, then retry"
         )
-    if retired_at is not None:
+    if retired_at is not None and not may_be_retracted:
         raise Conflict(f"fact {fact_id} was retracted at {retired_at}", "`cortex retract ID --undo` brings it back")
-    return row_id, number, rev, project_id
+    return row_id, number, rev, project_id, retired_at is not None
 
 
 def _retire(tx: Tx, row_id: int, position: EntryPosition, *, keeps_entities: bool = False) -> None:

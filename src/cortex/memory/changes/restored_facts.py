@@ -18,7 +18,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
 from cortex.memory.changes import bulk_insert, facts
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import file_parts, lookup, marks, pins
 from cortex.memory.model import Fact, RevisionContent
 
 _ENDING_DIGITS = 12
@@ -103,6 +103,13 @@ def was_forgotten(tx: Tx, origin_id: str, project: str) -> bool:
     return bool(erased) and all(erased)
 
 
+def is_undone_at_source(tx: Tx, local: Fact, new: RestoredFact) -> bool:
+    """Check whether an import retracted a fact, and its source has added a revision since."""
+    query = "SELECT retired_log, retired_idx FROM revision WHERE fact_id = ? AND number = ?"
+    is_behind = local.retired_at is not None and local.revision <= len(new.earlier)
+    return is_behind and file_parts.is_import_entry(tx, *tx.execute(query, (local.id, local.revision)).get)
+
+
 def derive_endings(origin_id: str, project: str) -> tuple[str, str]:
     return origin_id[-_ENDING_DIGITS:], ids.uuid8(f"{origin_id} {project}")[-_ENDING_DIGITS:]
 
@@ -117,7 +124,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
         # Index the id suffix now. Otherwise each lookup would scan all recently restored facts.
         tx.execute("UPDATE fact SET tail = ? WHERE id = ?", (ids.to_hex(plan.fact_id)[::-1], plan.fact_id))
     for revision in revisions:
-        facts.revise(tx, log, revision, None)
+        facts.add_revision(tx, log, revision, None, may_restore=True)
     if new.retracted:
         facts.retract(tx, log, plan.fact_id, None)
     elif new.pinned:
@@ -147,12 +154,15 @@ def _plan(tx: Tx, new: RestoredFact, now: str, actor: str) -> _Plan | None:
     for fact_id in taken + _find_by_ending(tx, derived):
         history = lookup.read_history(tx, fact_id)
         is_current = any(one.retired_at is None for one in history)
-        if not history or history[0].project != new.project or not (is_current or new.retracted):
+        if not history or history[0].project != new.project:
+            continue
+        is_open = is_current or is_undone_at_source(tx, history[-1], new)
+        if not (is_open or new.retracted):
             continue
         shared = _count_shared([_describe(one) for one in history], [_describe(one) for one in revisions])
         if shared == len(revisions) and is_current != new.retracted:
             return None
-        if shared is not None and is_current:
+        if shared is not None and is_open:
             update = _Plan(fact_id, is_new=False, revisions=revisions[shared:])
     if update is not None or _has_duplicate(tx, new, now, actor):
         return update

@@ -9,7 +9,7 @@ from cortex.base import limits
 from cortex.base.ids import to_hex
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.ledger.encoding import compute_fact_digest
+from cortex.ledger.encoding import REVISION_KINDS, compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Findings
 from cortex.memory.changes import facts
@@ -70,7 +70,7 @@ LEFT JOIN transactions AS e ON e.log = r.retired_log AND e.idx = r.retired_idx A
 LEFT JOIN revision AS b ON b.rev = t.parent
 """
 _SINCE = f"{_ENTRIES} WHERE t.log = ? AND t.idx > ? ORDER BY t.idx"
-_OF_FACT = f"{_ENTRIES} WHERE t.subject = ? AND t.kind IN ('fact', 'revise', 'retract')"
+_OF_FACT = f"{_ENTRIES} WHERE t.subject = ? AND t.kind IN {(*REVISION_KINDS, 'retract')}"
 
 
 def _parse_entry(row: tuple[Any, ...]) -> _Entry:
@@ -199,7 +199,7 @@ def is_recorded(tx: Tx, fact_id: str) -> bool:
 
 
 def _check_entry(tx: Tx, entry: _Entry, rule: _Rule, erasures: Erasures) -> tuple[str, str] | None:
-    if entry.kind in {"fact", "revise"}:
+    if entry.kind in REVISION_KINDS:
         try:
             return _check_recorded(entry, erasures) or rule.check_entry(entry)
         except TypeError, AttributeError:
@@ -274,6 +274,8 @@ def _check_ended(entry: _Entry) -> tuple[str, str] | None:
     """Check the revision that a `revise` or `retract` entry retired, if it is still stored."""
     if entry.before_number is None or (entry.before_log, entry.before_idx) == (entry.log, entry.idx):
         return None
+    if entry.kind == "restore" and entry.before_log is not None:
+        return None  # The retraction's own entry checks the row.
     return (
         "FACT_CHANGED",
         f"fact {entry.subject}: this entry retired revision {entry.before_number}, but its row does not match",
@@ -315,7 +317,7 @@ _UNRECORDED = (
         "a revision of fact {} has no ledger entry",
         (
             "SELECT r.fact_id FROM revision AS r NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
-            " WHERE t.log = r.log AND t.idx = r.idx AND t.kind IN ('fact', 'revise'))"
+            f" WHERE t.log = r.log AND t.idx = r.idx AND t.kind IN {REVISION_KINDS})"
         ),
     ),
     (
@@ -323,7 +325,7 @@ _UNRECORDED = (
         "fact {} has no ledger entry",
         (
             "SELECT f.id FROM fact AS f NOT INDEXED WHERE NOT EXISTS (SELECT 1 FROM transactions AS t"
-            f" WHERE t.subject = f.id AND (t.kind IN ('fact', 'erase') OR t.kind = 'revise' AND {_MERGED}))"
+            f" WHERE t.subject = f.id AND (t.kind IN ('fact', 'erase') OR t.kind IN {REVISION_KINDS} AND {_MERGED}))"
         ),
     ),
     (

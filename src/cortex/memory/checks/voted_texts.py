@@ -34,7 +34,7 @@ _LEAVES = (
 
 _RECORDED = (
     f"SELECT t.actor, r.fact_id, r.salt, {lookup.FIELD_COLUMNS} FROM transactions AS t LEFT JOIN revision AS r"
-    " ON r.log = t.log AND r.idx = t.idx WHERE t.subject = ? AND t.digest = ? AND t.kind IN ('fact', 'revise')"
+    " ON r.log = t.log AND r.idx = t.idx WHERE t.subject = ? AND t.digest = ? AND t.rev IS NOT NULL"
     " ORDER BY t.log, t.idx"
 )
 

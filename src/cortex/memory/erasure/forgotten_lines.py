@@ -69,7 +69,7 @@ _NOT_ASCII = (
 _OWNER = (
     "SELECT (SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id"
     " WHERE f.id = ?1 AND f.erased_at IS NOT NULL),"
-    " NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind IN ('fact', 'revise'))"
+    " NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND rev IS NOT NULL)"
 )
 
 

@@ -25,9 +25,11 @@ class VoteTarget:
 
 _FULL_ID_CHARS = 36
 
+# An undo repeats a digest, and does not make its agent the author.
+_AUTHOR = "(SELECT actor FROM transactions WHERE subject = f.id AND digest = t.digest AND rev NOT NULL ORDER BY rev)"
 _NEWEST = (
-    "SELECT f.id, p.name, r.number, t.digest, r.actor, r.retired_at, f.erased_at FROM fact AS f"
-    " JOIN project AS p ON p.id = f.project_id LEFT JOIN revision AS r ON r.fact_id = f.id"
+    f"SELECT f.id, p.name, r.number, t.digest, iif(r.number = 1, r.actor, {_AUTHOR}), r.retired_at, f.erased_at"
+    " FROM fact AS f JOIN project AS p ON p.id = f.project_id LEFT JOIN revision AS r ON r.fact_id = f.id"
     " LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
     " WHERE f.id = ? ORDER BY r.number DESC LIMIT 1"
 )
@@ -55,7 +57,7 @@ def find_target(tx: Tx, name: str, reach: ProjectAccess, *, retracted: bool = Fa
     if number is None or digest is None:
         raise NotFound(f"fact {fact} has no revision", "run `cortex doctor` for details")
     if retired_at is not None and not retracted:
-        raise Retracted(f"fact {fact} was retracted at {retired_at}", "store it again if it is true after all")
+        raise Retracted(f"fact {fact} was retracted at {retired_at}", "`cortex retract ID --undo` brings it back")
     if not retracted:
         refuse_subscribed(project, "vote in")
     return VoteTarget(fact, project, number, digest, author)

@@ -89,7 +89,7 @@ def find_first_writer(tx: Tx, fact_id: str) -> str:
 
 
 def record_author(tx: Tx, fact: Fact) -> Fact:
-    """Record the author of a preference before it gets a new id, so that moving or restoring it keeps them."""
+    """Record the author of a preference before it gets a new id, so that the copy keeps them."""
     if fact.type != PREFERENCE or is_user_project(fact.project):
         return fact
     has_other_keys = query_value(tx, "SELECT 1 FROM api_key WHERE name <> ? LIMIT 1", (FIRST_KEY,))

@@ -41,13 +41,14 @@ def build_unvouched_sql(name: str) -> str:
 
 
 # True if an unvouched agent wrote the current content, type or key. An agent that changes only a tag does not become
-# the author and does not vouch for the text.
+# the author and does not vouch for the text. One that undoes a retraction does: its entry is not what retired `b`.
 _WROTE = (
     "EXISTS (SELECT 1 FROM revision AS w LEFT JOIN revision AS b ON b.fact_id = w.fact_id AND b.number = w.number - 1"
     " WHERE w.fact_id = r.fact_id AND w.number <= r.number AND w.number > ifnull("
     "(SELECT o.number FROM revision AS o WHERE o.fact_id = r.fact_id AND o.number < r.number AND o.content <> r.content"
     " ORDER BY o.number DESC LIMIT 1), 0)"
-    f" AND (w.content, w.type, w.key) IS NOT (b.content, b.type, b.key) AND {build_unvouched_sql('w.actor')})"
+    " AND (w.content, w.type, w.key, w.log, w.idx) IS NOT (b.content, b.type, b.key, b.retired_log, b.retired_idx)"
+    f" AND {build_unvouched_sql('w.actor')})"
 )
 # True if votes or a person's resolution vouch for this revision. The vote of its unvouched author does not count.
 _VOUCHED = select_tally(

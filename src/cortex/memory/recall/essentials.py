@@ -63,7 +63,8 @@ _TASKS_LOOKED = 150
 _COUNTED_ROWS_MAX = 500
 # A captured lesson that no person has changed, and that `cortex learn` has not judged to be worth keeping.
 _IS_UNCONFIRMED = (
-    f"""(instr(ifnull(r.tags, ''), '"{LESSON_TAG}"') AND r.number = 1"""
+    f"""(instr(ifnull(r.tags, ''), '"{LESSON_TAG}"')"""
+    " AND r.salt = (SELECT salt FROM revision WHERE fact_id = r.fact_id AND number = 1)"
     " AND r.fact_id NOT IN (SELECT value FROM json_each(:judged)))"
 )
 _OLDEST_TASK = (

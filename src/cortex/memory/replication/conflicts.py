@@ -21,11 +21,16 @@ _SAME_TEXT = (
 
 
 def find_retractions(entries: Sequence[MergeEntry], *, settling: bool = False) -> dict[str, MergeEntry]:
-    """Map each revision to its earliest plain retraction. With `settling`, use conflict resolutions instead."""
+    """Map each revision to its earliest plain retraction. With `settling`, use conflict resolutions instead.
+
+    A plain retraction does not count if it was undone later. One that is later than every undo was not known to them.
+    """
+    undone_at = {entry.parent: entry.ts for entry in entries if entry.kind == "restore" and not settling}
     return {
         entry.parent: entry
         for entry in reversed(entries)
         if entry.kind == "retract" and (entry.digest is not None) == settling
+        if entry.ts > undone_at.get(entry.parent, "")
     }
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
+from cortex.ledger.encoding import FACT_KINDS
 
 
 class MergeEntry(NamedTuple):
@@ -29,9 +30,7 @@ _ENTRIES = (
     "SELECT t.ts, l.origin, t.idx, t.log, t.kind, t.subject, t.project, ifnull(t.rev, ''), ifnull(t.parent, ''),"
     " t.digest, t.actor FROM transactions AS t {} CROSS JOIN ledger_log AS l ON l.id = t.log WHERE {}"
 )
-_OF_FACT = _ENTRIES.format(
-    "INDEXED BY transactions_subject", "t.subject = ? AND t.kind IN ('fact', 'revise', 'retract', 'erase')"
-)
+_OF_FACT = _ENTRIES.format("INDEXED BY transactions_subject", f"t.subject = ? AND t.kind IN {FACT_KINDS}")
 _RENAMES = _ENTRIES.format("", "t.kind = 'rename'")
 
 

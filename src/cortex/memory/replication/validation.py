@@ -61,13 +61,13 @@ def _check_range(sent: LogRange) -> CheckedRange:
 
 
 def _check_leaf(leaf: WireLeaf) -> None:
-    require((leaf.rev is not None) == (leaf.kind in {"fact", "revise"}), "its kind and revision do not match")
+    require((leaf.rev is not None) == (leaf.kind in encoding.REVISION_KINDS), "its kind and revision do not match")
     if leaf.kind == "origin":
         return
     for name in (leaf.project, leaf.subject) if leaf.kind == "rename" else (leaf.project,):
         require(check_name(name or "") == name, "the project name is not normalized")
     require(leaf.kind == "rename" or _ID.fullmatch(leaf.subject or ""), "its subject is not an id")
-    has_parent = leaf.kind in {"revise", "retract"}
+    has_parent = leaf.kind in {"revise", "restore", "retract"}
     require(_REV.fullmatch(leaf.parent or "") if has_parent else leaf.parent is None, "its parent is malformed")
 
 

@@ -37,7 +37,7 @@ class StepKind(IntEnum):
 
     MARKED = 1  # the argument is the topic
     REVISED = 2  # the argument is the earlier revision's number and the last 32 bits of the new one's stamp
-    RETRACTED = 3  # the argument is 1 if the fact was pinned
+    RETRACTED = 3
     PINNED = 4
     VOTED = 5  # the argument is the earlier vote plus 1, and 32 bits that identify the text
     RESOLVED = 6  # the argument is the earlier truth plus 1, plus 3 if it was resolved as true

@@ -76,7 +76,7 @@ def check_fact(fact: PublishedFact, checkpoints: Mapping[str, Checkpoint]) -> No
         raise Corrupt("no checkpoint covers it")
     line = fact.leaf.encode()
     leaf = encoding.parse_leaf(line)
-    if leaf["kind"] not in ("fact", "revise") or leaf["subject"] != fact.id:
+    if leaf["kind"] not in encoding.REVISION_KINDS or leaf["subject"] != fact.id:
         raise Corrupt("its ledger entry is about something else")
     check_text(fact.text, leaf["digest"])
     encoding.check_text("its author", fact.labels.author)

@@ -33,7 +33,7 @@ _IN_PROJECT = "FROM revision AS r WHERE r.project_id = (SELECT id FROM project W
 
 
 class CopyContents(NamedTuple):
-    """The facts of a copy, by their ids at the publisher. One that returns after a retraction gets a new local id."""
+    """The facts of a copy, by their ids at the publisher. In older data, one that returned has several local ids."""
 
     stamps: dict[str, str]
     current_ids: dict[str, str]
@@ -94,7 +94,7 @@ def store_facts(tx: Tx, log: LogAppender, project: str, copied: Sequence[CopiedF
     bulk_insert.insert_all_unchecked(tx, log, [_build_revision(project, each) for each in copied if each.is_new])
     for each in copied:
         if not each.is_new:
-            facts.add_revision(tx, log, _build_revision(project, each), None)
+            facts.add_revision(tx, log, _build_revision(project, each), None, may_restore=True)
     insert_rows(tx, _SAVE, [_build_proof_row(project, each) for each in copied])
 
 

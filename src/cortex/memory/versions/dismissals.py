@@ -142,7 +142,7 @@ def _would_leave_hashes(tx: Tx, fact_id: str) -> bool:
 
 def _list_retired(tx: Tx, bindings: dict[str, str], now: str) -> Iterator[Dismissal]:
     for fact in map(lookup.decode_fact, tx.execute(_RETIRED, bindings)):
-        # Undoing a retraction continues the statement under another id.
+        # A retraction may have been undone, in older data under another id.
         latest = lookup.get_current(tx, histories.list_versions(tx, fact.id)[-1])
         is_waiting = latest.retired_at is None and captured.is_candidate(latest)
         is_held = is_waiting or was_marked(tx, MOVED, latest.id) or not forgotten_lines.is_dismissed(latest, now)

@@ -1,7 +1,8 @@
 """The history of a statement that has had several ids.
 
-An edited entry of a file, a moved file, an undone retraction and a shared private fact each give a statement a new id.
-The change that does so records a link. Nothing else joins two facts: not a common key, a replacement or similarity.
+An edited entry of a file, a moved file and a shared private fact each give a statement a new id, as an undone
+retraction did in older data. The change that does so records a link. Nothing else joins two facts: not a common key, a
+replacement or similarity.
 
 A link is a pair of marks (`marks.py`), one under each fact, so the index on subjects finds it from both ends. Each
 digest holds the marked fact's id and then the other id. Links contain no text, and outlive the erasure of their facts.
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 
 _LINKS = f"SELECT digest FROM transactions WHERE subject = ? AND kind = '{ENTRY_KIND}' ORDER BY ts, log, idx"
 _PROJECT = "SELECT project_id FROM fact WHERE id = ?"
-_IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
+IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
 _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
 _OTHER_ID = " || '-' || ".join(
     f"hex(substr(m.digest, {start}, {size}))" for start, size in ((17, 4), (21, 2), (23, 2), (25, 2), (27, 6))
@@ -114,7 +115,7 @@ def map_neighbours(tx: Tx) -> dict[str, list[str | None]]:
         if fact_id in seen:
             continue
         seen.update(collect_ids(tx, [fact_id]))
-        for earlier, later in pairwise(one for one in list_versions(tx, fact_id) if query_value(tx, _IS_KEPT, (one,))):
+        for earlier, later in pairwise(one for one in list_versions(tx, fact_id) if query_value(tx, IS_KEPT, (one,))):
             neighbours.setdefault(earlier, [None, None])[1] = later
             neighbours[later] = [earlier, None]
     return neighbours

@@ -17,6 +17,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.mark_entries import FOLLOWS_MOVES, MOVE_SPARED, MOVED, SOURCE_ERASED
+from cortex.memory.changes.facts import IS_UNDONE
 from cortex.memory.facts import application_data, marks
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.versions import histories
@@ -29,6 +30,7 @@ _PROJECT = "SELECT p.name FROM revision AS r JOIN project AS p ON p.id = r.proje
 _OTHER_RETRACTIONS = (
     "SELECT l.origin, t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
     " WHERE t.subject = ? AND t.kind = 'retract' AND t.log NOT IN (SELECT log FROM transactions WHERE subject = ?)"
+    f" AND NOT {IS_UNDONE}"
 )
 
 
@@ -47,7 +49,8 @@ def find_copy(tx: Tx, fact_id: str, reach: ProjectAccess) -> tuple[str, str] | N
 
 def refuse_moved(tx: Tx, fact_id: str, reach: ProjectAccess) -> None:
     """Raise Conflict for the original of a move. The hint names the copy only if the caller may access it."""
-    if not was_moved(tx, fact_id):
+    # An undo or an edit that raced with the move leaves the original current.
+    if not was_moved(tx, fact_id) or query_value(tx, histories.IS_KEPT, (fact_id,)):
         return
     hint = "`cortex list --all-projects` shows the facts that you can access"
     if copy := find_copy(tx, fact_id, reach):

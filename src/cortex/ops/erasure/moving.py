@@ -15,7 +15,7 @@ from cortex.memory.versions import histories, moves
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts.authors import require_own_text
-from cortex.ops.facts.copying import MoveFact, continue_fact
+from cortex.ops.facts.copying import MoveFact, move_to_project
 from cortex.ops.facts.write import choose_version, resolve_id
 from cortex.ops.facts.write_guard import require_writable
 from cortex.ops.operation import Access, Private, Serving, operation
@@ -45,7 +45,7 @@ async def move(ctx: Context, request: MoveFact) -> StoredFact:
     project = fields.project_name(ctx, request.project)
     if request.erase_source:
         return await _move_and_erase(ctx, request, project)
-    moved = await continue_fact(ctx, request, project)
+    moved = await move_to_project(ctx, request, project)
     has_keys = "SELECT 1 FROM api_key WHERE revoked_at IS NULL"
     if not await ctx.database.read(
         lambda tx: is_replicated(tx, ctx.settings) or query_value(tx, has_keys) or has_sign_ins(tx)
@@ -78,7 +78,7 @@ async def _move_and_erase(ctx: Context, request: MoveFact, project: str) -> Stor
     if is_moved:
         moved = StoredFact(**structs.asdict(fact), duplicate=False)
     else:
-        moved = await continue_fact(ctx, request, project, erases_source=True)
+        moved = await move_to_project(ctx, request, project, erases_source=True)
     try:
         notes = await erase_move_sources(ctx, await ctx.database.read(partial(list_sources, fact_id=moved.id)))
     except CortexError as error:

@@ -11,6 +11,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger import attribution, chain
+from cortex.ledger.encoding import FACT_KINDS
 from cortex.memory.gate.audience import OWNER, name_person
 from cortex.memory.gate.tally_sql import SAME_STATEMENT
 from cortex.memory.model import Fact
@@ -36,7 +37,7 @@ class AuthorKey(Result, frozen=True, kw_only=True):
 class FactChange(Result, frozen=True, kw_only=True):
     """One change to a fact. `actor` is the name that the caller declared."""
 
-    kind: Annotated[str, Meta(description="The kind of change: fact, revise, retract, settle or erase.")]
+    kind: Annotated[str, Meta(description="The kind of change: fact, revise, retract, restore, settle or erase.")]
     revision: Annotated[int | None, Meta(description="The revision that the change created, if any.")]
     actor: str
     at: str
@@ -114,7 +115,7 @@ def list_changes(tx: Tx, fact_id: str) -> list[FactChange]:
         "SELECT iif(t.kind = 'retract' AND t.digest IS NOT NULL, 'settle', t.kind), r.number, t.actor, t.ts, l.origin,"
         " t.idx FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log"
         " LEFT JOIN revision AS r ON r.log = t.log AND r.idx = t.idx WHERE t.subject = ?"
-        " AND t.kind IN ('fact', 'revise', 'retract', 'erase') ORDER BY t.ts, l.origin, t.idx LIMIT ?",
+        f" AND t.kind IN {FACT_KINDS} ORDER BY t.ts, l.origin, t.idx LIMIT ?",
         (fact_id, limits.LEDGER_BATCH_MAX),
     ).fetchall()
     return [

@@ -1,7 +1,7 @@
-"""Operations that continue a statement under a new id: undoing a retraction, and moving it to another project.
+"""Undoing a retraction, and moving a fact to another project. Both record a copy of the fact's latest revision.
 
-Both store a copy. The ledger has no entry that changes a fact's project, and older Cortex versions treat a revision
-after a retraction as tampering. A move may erase its source, so its operation is in `ops/erasure/moving.py`.
+An undo adds it to the same fact. A move stores it under a new id, since no ledger entry changes a fact's project. A
+move may erase its source, so its operation is in `ops/erasure/moving.py`.
 """
 
 from typing import Annotated, ClassVar
@@ -11,7 +11,7 @@ from msgspec import Meta, structs
 from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
@@ -28,82 +28,90 @@ from cortex.memory.versions import histories, moves, slots, versions
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors
 from cortex.ops.context import Context
-from cortex.ops.facts import write_guard
+from cortex.ops.facts import replacing, write_guard
 from cortex.ops.facts.commands import FactsStored
 from cortex.ops.facts.write import choose_version, refuse_user_facts, resolve_id
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Order, Private, Request, Serving, operation
 
 
-class RetractionUndone(FactsStored, frozen=True, kw_only=True, tag="retraction_undone"):
-    """The command that stores the copy of a retracted fact as the next version in its history."""
+class FactRestored(Command[StoredFact], frozen=True, kw_only=True, tag="fact_restored"):
+    """The command that undoes a retraction. The new revision has the same digest, so its author and votes stay."""
 
-    retracted_id: str
+    order: ClassVar[Order] = "gossip"
 
-    def apply(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
-        lookup.resolve(tx, self.retracted_id, EVERYWHERE)  # another process may have forgotten it
-        stored = FactsStored.apply(self, tx, log)
-        histories.join(tx, log, self.retracted_id, stored[0].id, stored[0].project)
-        entry_marks.pass_restated(tx, log, self.retracted_id, stored[0].id, stored[0].project)
-        is_moved = lookup.get_current(tx, self.retracted_id).project != stored[0].project
-        if not (is_moved or stored[0].duplicate or pins.is_pinned(tx, log, self.retracted_id)):
-            # Storing has passed on the pin of the key's previous value, although the user may have removed it since.
-            pins.set_pinned(tx, log, stored[0].id, stored[0].project, pinned=False)
-            return [structs.replace(stored[0], pinned=False)]
-        return stored
+    fact_id: str
+    if_revision: int | None = None
+
+    def apply(self, tx: Tx, log: LogAppender) -> StoredFact:
+        old = _read_unmoved(tx, self.fact_id, self.if_revision)
+        if old.retired_at is None or _was_restored_as_copy(tx, old):
+            raise Conflict(
+                f"nothing to undo: fact {shorten_id(old.id)} is not retracted",
+                "`cortex list --retracted` lists those that are; to undo an edit or a replacement, run "
+                f"`cortex revise {shorten_id(old.id)} --undo`",
+            )
+        before = slots.find_current_id(tx, old.project, old.key, log.ts)
+        facts.add_revision(tx, log, copy_revision(old, replacing.read_salt(tx, old)), None, may_restore=True)
+        return StoredFact(
+            **structs.asdict(lookup.get_current(tx, old.id)),
+            duplicate=False,
+            new_project=False,
+            slot_before=before,
+            slot_now=slots.find_current_id(tx, old.project, old.key, log.ts),
+            notes=[f"Restored {shorten_id(old.id)}."],
+        )
 
 
-class FactContinued(Command[StoredFact], frozen=True, kw_only=True, tag="fact_continued"):
-    """The command that gives a statement a new id. With `project` it moves the fact, and otherwise it restores it."""
+class FactMoved(Command[StoredFact], frozen=True, kw_only=True, tag="fact_moved"):
+    """The command that retracts a fact, and stores its copy in another project as the next version in its history."""
 
     order: ClassVar[Order] = "gossip"
 
     fact_id: str
     new_id: str
     salt: bytes
-    project: str | None = None
+    project: str
     if_revision: int | None = None
     erases_source: bool = False
 
     def apply(self, tx: Tx, log: LogAppender) -> StoredFact:
-        old = lookup.get_current(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
-        self._check(tx, old)
-        if self.project is None:
-            _check_restorable(tx, old, log.ts)
-            notes = [f"Restored {shorten_id(old.id)} under a new id."]
-        else:
-            _check_movable(tx, old, self.project, log.ts)
-            notes = _leave_project(tx, log, old, keeps_history=not self.erases_source)
+        old = _read_unmoved(tx, self.fact_id, self.if_revision)
+        if is_resolved_false(old):  # the copy would lose the verdict
+            raise Conflict(f"fact {shorten_id(old.id)} was resolved as false", "store a corrected text instead")
+        _check_movable(tx, old, self.project, log.ts)
+        notes = _leave_project(tx, log, old, keeps_history=not self.erases_source)
         copy = copy_revision(audience.record_author(tx, old), self.salt)
-        copy = structs.replace(copy, id=self.new_id, project=self.project or old.project)
-        (new,) = RetractionUndone(actor=self.actor, at=self.at, facts=(copy,), retracted_id=old.id).apply(tx, log)
+        copy = structs.replace(copy, id=self.new_id, project=self.project)
+        (new,) = FactsStored(actor=self.actor, at=self.at, facts=(copy,)).apply(tx, log)
+        histories.join(tx, log, old.id, new.id, new.project)
+        entry_marks.pass_restated(tx, log, old.id, new.id, new.project)
         pins.pass_pin(tx, log, old.id, new.id, new.project)
         if old.verdict != "none" or old.consensus_score != 1:
             notes.append("Its votes stay with the old id.")
         return structs.replace(new, pinned=pins.is_pinned(tx, log, new.id), notes=[*notes, *new.notes])
 
-    def _check(self, tx: Tx, old: Fact) -> None:
-        name = shorten_id(old.id)
-        if self.if_revision not in (None, old.revision):
-            raise RevisionConflict(
-                f"fact {old.id} is at revision {old.revision}, not {self.if_revision}", "read it again, then retry"
-            )
-        moves.refuse_moved(tx, old.id, ProjectAccess((old.project,)))  # by another process, just now
-        if is_resolved_false(old):  # the copy would lose the verdict
-            raise Conflict(f"fact {name} was resolved as false", "store a corrected text instead")
+
+def _read_unmoved(tx: Tx, fact_id: str, if_revision: int | None) -> Fact:
+    """Read a fact again, since another process may just have changed, moved or forgotten it."""
+    fact = lookup.get_current(tx, lookup.resolve(tx, fact_id, EVERYWHERE))
+    if if_revision not in (None, fact.revision):
+        raise RevisionConflict(
+            f"fact {fact.id} is at revision {fact.revision}, not {if_revision}", "read it again, then retry"
+        )
+    moves.refuse_moved(tx, fact.id, ProjectAccess((fact.project,)))
+    return fact
 
 
 def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
     return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
 
 
-def _check_restorable(tx: Tx, fact: Fact, now: str) -> None:
-    if fact.retired_at is None or versions.find_latest(tx, fact.id, now) != fact.id:
-        raise Conflict(
-            f"nothing to undo: fact {shorten_id(fact.id)} is not retracted",
-            "`cortex list --retracted` lists those that are; to undo an edit or a replacement, run "
-            f"`cortex revise {shorten_id(fact.id)} --undo`",
-        )
+def _was_restored_as_copy(tx: Tx, fact: Fact) -> bool:
+    """Check for the undo of an earlier release. Its copy has the same start, unlike a later edit of a file."""
+    query = "SELECT 1 FROM revision WHERE fact_id = ? AND number = 1 AND valid_from = ? AND content = ?"
+    later_ids = histories.list_later(tx, fact.id)
+    return any(query_value(tx, query, (later, fact.valid_from, fact.content)) for later in later_ids)
 
 
 def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
@@ -166,9 +174,11 @@ class UnretractFact(Request[StoredFact], frozen=True, kw_only=True):
 async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
     """Bring back a retracted fact.
 
-    It keeps its date and pin. It gets a new id, with you as its author and without votes.
+    It keeps its id, author, date, votes and pin.
     """
-    return await continue_fact(ctx, request, None)
+    copy, notes = await _prepare_copy(ctx, request, None)
+    command = FactRestored(actor=ctx.caller.actor, at=ctx.now(), fact_id=copy.id, if_revision=request.if_revision)
+    return await _commit(ctx, command, notes)
 
 
 class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
@@ -182,25 +192,33 @@ class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
     ] = False
 
 
-async def continue_fact(
-    ctx: Context, request: MoveFact | UnretractFact, project: str | None, *, erases_source: bool = False
-) -> StoredFact:
-    fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
-    fact = await ctx.database.read(lambda tx: lookup.get_current(tx, fact_id))
-    copy = structs.replace(copy_revision(fact, ctx.new_salt()), project=project or fact.project)
-    # Only the names of the project and the agent are new.
-    refuse_secrets.check_secrets(ctx, copy, allow_secret=False, names=())
-    await refuse_user_facts(ctx, [copy])
-    notes += await write_guard.note_first_shares(ctx, [copy.project])
-    command = FactContinued(
+async def move_to_project(ctx: Context, request: MoveFact, project: str, *, erases_source: bool = False) -> StoredFact:
+    copy, notes = await _prepare_copy(ctx, request, project)
+    command = FactMoved(
         actor=ctx.caller.actor,
         at=ctx.now(),
-        fact_id=fact_id,
+        fact_id=copy.id,
         new_id=ctx.new_id(),
         salt=copy.salt,
         project=project,
         if_revision=request.if_revision,
         erases_source=erases_source,
     )
+    return await _commit(ctx, command, notes)
+
+
+async def _prepare_copy(
+    ctx: Context, request: MoveFact | UnretractFact, project: str | None
+) -> tuple[RevisionContent, list[str]]:
+    fact_id, notes = await choose_version(ctx, await resolve_id(ctx, request.id), request.if_revision)
+    fact = await ctx.database.read(lambda tx: lookup.get_current(tx, fact_id))
+    copy = structs.replace(copy_revision(fact, ctx.new_salt()), project=project or fact.project)
+    # Only the names of the project and the agent are new.
+    refuse_secrets.check_secrets(ctx, copy, allow_secret=False, names=())
+    await refuse_user_facts(ctx, [copy])
+    return copy, notes + await write_guard.note_first_shares(ctx, [copy.project])
+
+
+async def _commit(ctx: Context, command: Command[StoredFact], notes: list[str]) -> StoredFact:
     stored = await write_guard.commit_with_warnings(ctx, command)
     return await attach_anchors(ctx, write_guard.add_notes(stored, notes))

@@ -12,6 +12,7 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Corrupt, NotFound, Unavailable
 from cortex.ledger import chain, checkpoint_signing, export, proof
+from cortex.ledger.encoding import FACT_KINDS
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
@@ -386,7 +387,7 @@ async def ledger_history(ctx: Context, request: ReadLedgerHistory) -> LedgerHist
         rows = tx.execute(
             "SELECT l.origin, t.idx, t.kind, t.project, t.actor, t.ts, t.rev, t.parent, lower(hex(t.digest)),"
             " lower(hex(t.hash)) FROM transactions AS t JOIN ledger_log AS l ON l.id = t.log WHERE t.subject = ?"
-            " AND t.kind IN ('fact', 'revise', 'retract', 'erase') ORDER BY t.ts, l.origin, t.idx LIMIT ?",
+            f" AND t.kind IN {FACT_KINDS} ORDER BY t.ts, l.origin, t.idx LIMIT ?",
             (fact_id, limits.LEDGER_BATCH_MAX),
         )
         names = ("origin", "idx", "kind", "project", "actor", "at", "rev", "parent", "digest", "hash")

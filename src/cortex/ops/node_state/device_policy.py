@@ -14,6 +14,7 @@ from cortex.base.ids import to_hex
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.encoding import FACT_KINDS
 from cortex.ledger.exchange import heads
 from cortex.ledger.mark_entries import ENDING_DIGITS, FOLLOWS_MOVES
 from cortex.memory.admission import policy
@@ -24,7 +25,6 @@ from cortex.memory.state_records import HUB_INFO, HubInfo, HubRule, IncludeRule
 from cortex.memory.versions import moves
 from cortex.settings.project_detection import USER
 
-_FACT_KINDS = ("fact", "revise", "retract", "erase")
 _BY_ENDING = (
     "SELECT id FROM fact_by_tail WHERE tail >= ?1 AND tail < ?1 || '~' UNION"
     f" SELECT id FROM fact INDEXED BY fact_recent WHERE tail = '' AND substr(id, -{ENDING_DIGITS}) = ?2"
@@ -72,7 +72,7 @@ class ReviewedProjects:
         """List the projects that an entry changes itself. A device may always erase a fact that it has not sent."""
         if entry.kind == "rename":
             return [entry.subject, entry.project]
-        if entry.kind in _FACT_KINDS:
+        if entry.kind in FACT_KINDS:
             # Even an erased fact would create a project, which would end the alias of that name.
             is_alias = self._follow_renames(entry.project) != entry.project
             return [entry.project] if entry.has_text or is_alias else []
@@ -90,7 +90,7 @@ class ReviewedProjects:
         return names
 
     def _list_named_facts(self, entry: DeviceEntry) -> list[str]:
-        if entry.kind in _FACT_KINDS:
+        if entry.kind in FACT_KINDS:
             return [entry.subject]
         if not marks.is_mark(entry.kind, entry.subject):
             return []

@@ -70,7 +70,7 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
                 elif step.number == 1:
                     bulk_insert.insert_unchecked(tx, log, step.revision)
                 else:
-                    facts.revise(tx, log, step.revision, None)
+                    facts.add_revision(tx, log, step.revision, None, may_restore=True)
                 if step.revision is not None and step.revision.pinned:
                     pins.add_pin(tx, log, step.fact_id, step.revision.project)
         change_versions.mark_changed(tx, {step.revision.project for step in self.steps if step.revision})
@@ -79,8 +79,8 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
 def _is_next(tx: Tx, step: _Step) -> bool:
     if step.revision is not None and step.number == 1:
         return query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (step.fact_id,)) is None
-    current = query_value(tx, "SELECT number FROM revision WHERE fact_id = ? AND retired_at IS NULL", (step.fact_id,))
-    return bool(current == step.number - 1)
+    query = "SELECT max(number) FROM revision WHERE fact_id = ? AND (retired_at IS NULL OR ?)"
+    return bool(query_value(tx, query, (step.fact_id, step.revision is not None)) == step.number - 1)
 
 
 class CopiedFactsErased(Command[list[str]], frozen=True, kw_only=True, tag="copied_facts_erased"):
@@ -203,8 +203,10 @@ def list_steps(histories: dict[str, list[Fact]], actor: str, new_salt: Callable[
                 id=fact_id, project=fact.project, salt=new_salt(), dated=True, **fields.as_stored(fact)
             )
             steps.append(_Step(at, fact.actor, fact_id, number, structs.replace(content, pinned=fact.pinned)))
-        if (ended := revisions[-1].retired_at) is not None:
-            steps.append(_Step(max(at, ended), actor, fact_id, len(revisions) + 1, None))
+            is_last = number == len(revisions)
+            if fact.retired_at is not None and (is_last or fact.retired_at < revisions[number].recorded_at):
+                at = max(at, fact.retired_at)
+                steps.append(_Step(at, actor, fact_id, number + 1, None))
     return tuple(sorted(steps, key=lambda step: step.at))
 
 

@@ -246,7 +246,7 @@ class CaseChanges:
 
     async def _retract(self, row: FactRow) -> None:
         await self._call(RetractFact(id=row.id, if_revision=row.revision))
-        self.add_step(row, StepKind.RETRACTED, int(row.is_pinned))
+        self.add_step(row, StepKind.RETRACTED)
 
     async def _revert(self, row: FactRow) -> str:
         ctx = self.files.contexts[row.file]

@@ -1,7 +1,6 @@
 """The operation that undoes review decisions by reversing their steps."""
 
 import re
-from contextlib import suppress
 from functools import partial
 from itertools import groupby
 from typing import Any
@@ -12,10 +11,8 @@ from cortex.base.ids import shorten_id
 from cortex.base.quoting import abridge
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Locked, NotFound
-from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory.facts import lookup
-from cortex.memory.gate import audience
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.rows import RowReader
@@ -23,12 +20,11 @@ from cortex.memory.review.undo_log import DECISION_DIGITS, ITEM_DIGITS, ReviewSt
 from cortex.memory.sessions import captured
 from cortex.memory.sessions.kept_sessions import IS_SAVED_SESSION
 from cortex.memory.state_records import ASSESSMENTS
-from cortex.memory.versions import histories
 from cortex.ops.context import Context
-from cortex.ops.facts.copying import RetractionUndone, UnretractFact, copy_revision
-from cortex.ops.facts.pin import PinFact, UnpinFact
+from cortex.ops.facts.copying import FactRestored, UnretractFact
+from cortex.ops.facts.pin import UnpinFact
 from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ReviseFact, StoreFact
+from cortex.ops.facts.write import ReviseFact
 from cortex.ops.operation import Access, Private, Serving, operation
 from cortex.ops.review import listing
 from cortex.ops.review.changes import STAMP_BITS, compute_server_stamp, read_stamp, read_text_stamp, read_truth
@@ -61,7 +57,7 @@ _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")
 async def undo(ctx: Context, request: UndoReview) -> ReviewOutcome:
     """Undo review decisions, by default your latest one.
 
-    Their items return to the queue. A retracted fact comes back with a new id and without its votes.
+    Their items return to the queue. A retracted fact comes back with its id and votes.
     """
     if not is_person(ctx):
         raise Forbidden("only a person can undo a decision", "use your own terminal, `cortex ui` or an admin API key")
@@ -153,12 +149,9 @@ async def _undo_step(files: ReviewFiles, ctx: Context, step: ReviewStep, notes: 
         return None
     fact = await ctx.database.read(lambda tx: lookup.get_current(tx, lookup.resolve(tx, step.fact_id, ctx.reach)))
     if step.kind == StepKind.RETRACTED:
-        await ctx.database.read(partial(_refuse_restored, fact=fact))
-        copy = await _store_again(ctx, fact)
-        await _carry_assessment(files, fact, copy)
-        if step.argument:
-            await files.ctx.call(PinFact(id=copy.id))
-        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
+        command = FactRestored(actor=ctx.caller.actor, at=ctx.now(), fact_id=fact.id)
+        await _carry_assessment(files, fact, await ctx.journal.commit(command))
+        notes.append(f"{shorten_id(fact.id)} was restored.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, await ctx.database.read(partial(read_stamp, fact_id=fact.id)))
@@ -186,9 +179,8 @@ async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]
     call = files.ctx.call
     fact = await call(ShowFact(id=step.fact_id, history=True))
     if step.kind == StepKind.RETRACTED:
-        copy = await _restore_on_server(files, fact)
-        await _carry_assessment(files, fact, copy)
-        notes.append(f"{shorten_id(fact.id)} was restored as {shorten_id(copy.id)}.")
+        await _carry_assessment(files, fact, await call(UnretractFact(id=fact.id)))
+        notes.append(f"{shorten_id(fact.id)} was restored.")
     elif step.kind == StepKind.REVISED:
         number, stamp = divmod(step.argument, 1 << STAMP_BITS)
         _refuse_changed(fact, stamp, compute_server_stamp(fact))
@@ -201,39 +193,16 @@ async def _undo_on_server(files: ReviewFiles, step: ReviewStep, notes: list[str]
         await call(UnpinFact(id=fact.id))
 
 
-async def _restore_on_server(files: ReviewFiles, fact: Fact) -> Fact:
-    """Continue a retracted fact's history. An older server cannot do that, so it gets an unlinked copy."""
-    try:
-        return await files.ctx.call(UnretractFact(id=fact.id))
-    except CortexError as error:
-        if error.reason != "unsupported_operation":
-            raise
-    values = {name: getattr(fact, name) for name in FACT_FIELDS}
-    return await files.ctx.call(StoreFact(**values, project=fact.project, compare=False, detect_preference=False))
-
-
 async def _carry_assessment(files: ReviewFiles, earlier: Fact, restored: Fact) -> None:
     """Give a restored fact the assessment that a model had put on it, so that its item returns to the queue."""
 
     def carry(tx: Tx) -> None:
         assessment = ASSESSMENTS.read(tx, earlier.id)
         if assessment is not None and assessment.recorded_at == earlier.recorded_at:
-            ASSESSMENTS.delete(tx, earlier.id)
             ASSESSMENTS.write(tx, restored.id, structs.replace(assessment, recorded_at=restored.recorded_at))
 
     if files.is_private(-1):
         await files.contexts[-1].database.write(carry)
-
-
-def _refuse_restored(tx: Tx, fact: Fact) -> None:
-    """Raise Conflict if `retract --undo` came first. Its copy has the same start, unlike a later edit of a file."""
-    query = "SELECT 1 FROM revision WHERE fact_id = ? AND number = 1 AND valid_from = ? AND content = ?"
-    for later in histories.list_later(tx, fact.id):
-        if query_value(tx, query, (later, fact.valid_from, fact.content)):
-            raise Conflict(
-                f"cannot undo: fact {shorten_id(fact.id)} was already restored as {shorten_id(later)}",
-                "`cortex history` shows its versions",
-            )
 
 
 def _refuse_changed(fact: Fact, recorded_stamp: int, stamp: int) -> None:
@@ -259,14 +228,3 @@ async def _restore_resolution(files: ReviewFiles, fact: Fact, step: ReviewStep) 
             "use `cortex resolve`",
         )
     await files.ctx.call(ResolveFact(id=fact.id, truth=TRUTHS.get(earlier - 1, "open")))
-
-
-async def _store_again(ctx: Context, fact: Fact) -> Fact:
-    """Store a copy of a retracted fact. Older Cortex versions treat a revision after a retraction as tampering."""
-    credited = await ctx.database.read(partial(audience.record_author, fact=fact))
-    copy = structs.replace(copy_revision(credited, ctx.new_salt()), id=ctx.new_id())
-    command = RetractionUndone(actor=fact.actor, at=ctx.now(), facts=(copy,), retracted_id=fact.id)
-    with suppress(Forbidden):  # The API key may not be allowed to act as the original author.
-        ctx.caller.grant.check_agent(fact.actor)
-        return (await ctx.journal.commit(command))[0]
-    return (await ctx.journal.commit(structs.replace(command, actor=ctx.caller.actor)))[0]

@@ -206,7 +206,7 @@ class Refresh:
                 "unsubscribe and subscribe again to drop its earlier revisions, or ask for a smaller project",
             )
         await commit_as_server(ctx, CopyChanged(actor=ACTOR, at=ctx.now(), project=self.record.name, stored=copied))
-        added = sum(each.is_new for each in copied)
+        added = sum(each.published.id not in self._contents.current_ids for each in copied)
         self.changes["added"] += added
         self.changes["revised"] += len(copied) - added
 
@@ -222,7 +222,8 @@ class Refresh:
                 self.changes["refused"] += 1
                 self._first_refusal = self._first_refusal or f"such as {fact.id}: {error.message}"
                 continue
-            local_id = self._contents.current_ids.get(fact.id)
+            retracted_id = max(self._contents.all_ids.get(fact.id, ()), default=None)
+            local_id = self._contents.current_ids.get(fact.id, retracted_id)
             copied.append(
                 CopiedFact(
                     published=fact,

@@ -6,6 +6,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.encoding import REVISION_KINDS
 from cortex.ledger.mark_entries import ADMITTED
 from cortex.memory.facts import marks
 from cortex.memory.gate.audience import IS_PROPOSAL
@@ -42,7 +43,7 @@ class AdmissionsMarked(Command[None], frozen=True, kw_only=True, tag="admissions
             log.split_batch(admitter)
             if entry.kind == "rename":
                 write_policy_mark(tx, log, entry.target)
-            elif entry.kind in {"fact", "revise"} and (project := query_value(tx, _PROJECT, (entry.target,))):
+            elif entry.kind in REVISION_KINDS and (project := query_value(tx, _PROJECT, (entry.target,))):
                 marks.write_mark(tx, log, ADMITTED, entry.subject, str(project), _BY_MAINTAINER)
         record = devices.read_record(tx, self.device)
         unmarked = [(entry, admitter) for entry, admitter in record.unmarked if entry not in batch]

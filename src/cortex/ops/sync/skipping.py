@@ -7,7 +7,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.encoding import compute_fact_digest
+from cortex.ledger.encoding import REVISION_KINDS, compute_fact_digest
 from cortex.ledger.exchange.messages import LogRange
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
@@ -127,12 +127,13 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
         return
     head = rows[0][0]
     is_retracted = rows[0][1] is not None
-    written = {entry.target for entry in entries if entry.kind in {"fact", "revise"}}
+    written = {entry.target for entry in entries if entry.kind in REVISION_KINDS}
     retracted = {entry.target for entry in entries if entry.kind == "retract"}
     if head not in (retracted if is_retracted else written):
         return
     earlier = next((row for row in rows if row[0] not in written), None)
-    if earlier is None:
+    is_undo = any(entry.kind == "restore" for entry in entries)
+    if earlier is None or (is_undo and _stays_retracted(tx, earlier[0], retracted)):
         if not is_retracted:
             facts.retract(tx, log, fact_id, None)
         return
@@ -142,6 +143,15 @@ def _undo_changes(tx: Tx, log: LogAppender, entries: list[SkippableEntry]) -> No
     if is_retracted:  # Record a resolution, so that this is not listed as a conflict.
         digest = compute_fact_digest(content.salt, get_fact_fields(content))
         log.add("retract", subject=fact_id, project=content.project, parent=head, digest=digest)
+
+
+def _stays_retracted(tx: Tx, rev: str, skipped: set[str]) -> bool:
+    """Check whether a revision has a retraction that was not skipped."""
+    query = (
+        "SELECT 1 FROM revision AS r JOIN transactions AS t ON t.log = r.retired_log AND t.idx = r.retired_idx"
+        " WHERE r.rev = ? AND t.kind = 'retract'"
+    )
+    return rev not in skipped and bool(tx.execute(query, (rev,)).get)
 
 
 def _to_content(fact_id: str, row: Any) -> RevisionContent:

@@ -23,7 +23,10 @@ _INSERT_REVISION = (
     f"INSERT INTO revision ({', '.join(_KEPT_COLUMNS + _NEW_COLUMNS)})"
     f" VALUES ({', '.join('?' * len(_KEPT_COLUMNS + _NEW_COLUMNS))})"
 )
-_RETIRE = "UPDATE revision SET retired_at = ?, retired_log = ?, retired_idx = ? WHERE rev = ? RETURNING id"
+_RETIRE = (
+    "UPDATE revision SET retired_at = ?, retired_log = ?, retired_idx = ? WHERE rev = ? AND retired_at IS NULL"
+    " RETURNING id"
+)
 # Row ids and `rev` differ between the two databases.
 _SAME_REVISION = "revision_id = (SELECT id FROM revision WHERE fact_id = ? AND number = ?)"
 
@@ -105,7 +108,7 @@ def _append_entries(
         for entry in batch:
             if len(log.entries) == limits.LEDGER_BATCH_MAX - 1:  # an import needs one more entry
                 log.split_batch()
-            parent = latest_revs[entry.subject] if entry.kind in {"revise", "retract"} else None
+            parent = latest_revs[entry.subject] if entry.kind in {"revise", "restore", "retract"} else None
             position = log.add(
                 entry.kind,
                 subject=entry.subject,

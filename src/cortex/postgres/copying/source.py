@@ -160,11 +160,16 @@ def _check_schema(tx: Tx, path: Path) -> None:
 
 
 def _order_history(entries: list[MergeEntry], erased_at: str | None) -> list[MergeEntry]:
-    """Return a fact's revisions, then its retraction and erasure. Omit those that a sync has overruled or repeated."""
-    revisions = rule.order_revisions(entries)
-    history = [entry._replace(kind="revise" if number else "fact") for number, entry in enumerate(revisions)]
-    if revisions:
-        history += [entry for entry in entries if entry.kind == "retract" and entry.parent == revisions[-1].rev][:1]
+    """Return a fact's revisions and retractions, then its erasure. Omit those that a sync has overruled or repeated."""
+    retractions = {entry.parent: entry for entry in reversed(entries) if entry.kind == "retract"}
+    history: list[MergeEntry] = []
+    for entry in rule.order_revisions(entries):
+        if history and entry.kind == "restore" and history[-1].rev in retractions:
+            history += [retractions[history[-1].rev], entry]
+        else:
+            history.append(entry._replace(kind="revise" if history else "fact"))
+    if history and history[-1].rev in retractions:
+        history.append(retractions[history[-1].rev])
     if erased_at is not None:
         # A sync can erase a text before the entry of that erasure arrives.
         awaited = entries[-1]._replace(kind="erase", ts=erased_at, rev="", digest=None)

@@ -11,6 +11,7 @@ _CHANGES = {
     "fact": "stored",
     "revise": "revised",
     "retract": "retracted",
+    "restore": "brought back",
     "settle": "resolved a conflict of",
     "erase": "erased",
     "rename": "renamed a project",
