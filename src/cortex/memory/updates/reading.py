@@ -132,7 +132,7 @@ def read_wordings(sources: Sequence[Source], view: TimeView, facts: Sequence[Fac
     wordings = {}
     for fact in facts:
         group = graph.list_wordings(fact.id) if fact.id in repeated else []
-        # A process of an older release may still be running, and it also groups paraphrases.
+        # A group that was stored under earlier rules may include paraphrases.
         copies = [one for one in group if are_identical(one.content, fact.content)] or [fact]
         wordings[fact.id] = Wordings(copies[0], len(copies))
     return wordings
