@@ -475,11 +475,11 @@ with cortex.open() as memory:
 """
     variables = use_release(OLD_COMMIT) | {"CORTEX_DB": str(source)}
     subprocess.run([sys.executable, "-c", program], env=os.environ | variables, check=True)
-    original = source.read_bytes()
+    assert "older schema" in copy(exit_code=2)["error"]["message"]
+    cortex.open(source).close()
 
     assert copy()["messages"] == 2
 
-    assert source.read_bytes() == original
     ana = open_host().for_user("ana")
     with cortex.open(source) as memory:
         assert ana.export(history=True) == memory.for_user("ana").export(history=True)
@@ -496,11 +496,10 @@ with cortex.open(embedder=WordEmbedder()) as memory:
 """
     variables = use_release("2f9b56ae") | {"CORTEX_DB": str(source)}
     subprocess.run([sys.executable, "-c", program], env=os.environ | variables, check=True)
-    original = source.read_bytes()
+    cortex.open(source, embedder_kind="none").close()
 
     assert copy()["pending_vectors"] == 0
 
-    assert source.read_bytes() == original
     assert run_sql(database_url, "SELECT kind FROM cortex.vector") == [(1,)] * 3
     assert open_host().for_user("ana").search("Leeds", mode="semantic")[0].fact.content == "user: I live in Leeds"
 

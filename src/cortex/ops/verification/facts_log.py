@@ -67,11 +67,11 @@ def _pick_longer(
 
 def examine(
     tx: Tx, key: NodeKey, verified: verified_state.VerifiedState, *, text: bool, incremental: bool, progress: Progress,
-    notes: Iterable[WitnessNote] = (), schema: int | None = None,
+    notes: Iterable[WitnessNote] = (),
 ) -> tuple[Verification, list[verified_state.VerifiedLog]]:  # fmt: skip
     """Run every pass, comparing with the verified state and the witnesses' notes.
 
-    Return the report, and the state to save if the report is valid. The expected `schema` defaults to the newest.
+    Return the report, and the state to save if the report is valid.
     """
     findings = Findings()
     passes = ["schema"]
@@ -79,7 +79,7 @@ def examine(
     checked: list[LogChecked] = []
     to_save: list[verified_state.VerifiedLog] = []
     revisions = erased = 0
-    readable = runner.check_schema(tx, findings, schema)
+    readable = runner.check_schema(tx, findings)
     if readable:
         if not incremental:
             runner.check_structure(tx, _TABLES, findings)

@@ -55,9 +55,9 @@ def update_remembered(task: LedgerTask, change: Callable[[VerifiedState], Verifi
     return verified_state.update(Path(task.home), Path(task.database), change, replace_damaged=task.accept)
 
 
-def check_schema(tx: Tx, findings: Findings, schema: int | None = None) -> bool:
-    """Compare the schema with the migrations up to `schema`. Return False if other passes cannot trust the tables."""
-    migrations = migrate.load_migrations()[:schema]
+def check_schema(tx: Tx, findings: Findings) -> bool:
+    """Compare the schema with the migrations. Return False if other passes cannot trust the tables."""
+    migrations = migrate.load_migrations()
     with report_unexpected_errors(findings, "the schema", "SCHEMA"):
         differences = schema_check.find_differences(tx, migrations)
         if migrate.read_version(tx) != len(migrations):

@@ -49,21 +49,6 @@ _LIST_USERS = (
 )
 _IS_DISPUTED = select_tally("iif(v.resolved, v.resolved < 0, v.verdict = 'disputed')")
 
-# These migrations change no users' data, and running them would lock out an application that runs an earlier release.
-_OPTIONAL_MIGRATIONS = (
-    "0018_people.sql",
-    "0019_anchors.sql",
-    "0020_admission.sql",
-    "0021_federation.sql",
-    "0022_applications.sql",
-    "0023_conversations.sql",
-    "0024_checker.sql",
-    "0025_restores.sql",
-    "0026_roles.sql",
-    "0027_backoff.sql",
-    "0028_personal.sql",
-)
-
 
 class SourceUsers:
     """The users in the snapshot of `tx`."""
@@ -140,9 +125,7 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
         with closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             tx.execute("PRAGMA temp_store = FILE; BEGIN")  # the temporary tables are large, and have no text
             _check_schema(tx, path)
-            report, _ = facts_log.examine(
-                tx, key, verified, text=True, incremental=False, progress=progress, schema=migrate.read_version(tx)
-            )
+            report, _ = facts_log.examine(tx, key, verified, text=True, incremental=False, progress=progress)
             if not report.ok:
                 raise Corrupt(
                     f"the source fails verification, so nothing was copied: {report.findings[0].what}",
@@ -154,8 +137,7 @@ def open_source(settings: Settings, progress: Progress) -> Iterator[SourceUsers]
 
 
 def _check_schema(tx: Tx, path: Path) -> None:
-    pending = migrate.list_pending_migrations(tx, str(path), migrate.load_migrations())
-    if any(migration.name not in _OPTIONAL_MIGRATIONS for migration in pending):
+    if migrate.list_pending_migrations(tx, str(path), migrate.load_migrations()):
         raise Invalid(f"{path} has an older schema", f"upgrade it with `cortex --db {path} migrate`")
 
 
