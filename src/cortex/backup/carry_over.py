@@ -49,7 +49,6 @@ from cortex.memory.state_records import (
     KEEPS_USER,
     LEARN_RUNS,
     READ_TURNS,
-    RECORD_TABLE,
     UNDONE_REPLACEMENTS,
     UNDONE_SHARES,
     UNSYNCED_RESTORE,
@@ -140,7 +139,7 @@ class CarryOver:
             self._moved = {one: lookup.read_history(shared, one) for one in self._later.list_moved()}
         if steps := moving.list_steps(self._moved, get_default_actor(self._settings), random_bytes.take_random_block):
             self._record_change(self._tx, moving.FactsCopied(actor=steps[0].actor, at=steps[0].at, steps=steps).apply)
-        is_unknown = self._side.current is None or RECORD_TABLE in self._side.lost
+        is_unknown = self._side.current is None or "node_state" in self._side.lost
         if is_unknown and any(history[-1].project == USER for history in self._moved.values()):
             KEEPS_USER.write(self._tx, value=True)
 
@@ -259,7 +258,8 @@ class CarryOver:
         side = self._side
         now = compute_effective_now(tx, times.now())
         is_on_hub = has_hub and side is self._later.shared
-        if not is_on_hub and (side.is_gone or side.lost & {"fact", "revision", "project", RECORD_TABLE}):
+        tables = {"fact", "revision", "project", "learn_origin", "carried_dismissal", "node_state"}
+        if not is_on_hub and (side.is_gone or side.lost & tables):
             dismissals.record_unknown(tx, now)
         if side.current is None:
             return
@@ -408,7 +408,7 @@ class CarryOver:
             yield CarriedChange("keep", fact.id, what)
 
     def _count_dropped(self, tx: Tx, moved: dict[str, list[Fact]]) -> None:
-        if self._side.lost & {"revision", "ledger_log", "api_key", RECORD_TABLE}:
+        if self._side.lost & {"revision", "ledger_log", "api_key", "hub_link"}:
             self.dropped = None
             return
         sent = self._side.hub_sizes

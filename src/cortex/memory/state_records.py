@@ -397,6 +397,3 @@ def carry_records(replaced: Tx, restored: Tx) -> None:
     # A device that first synced after the backup still has the facts. `forget` and the next restore must know of it.
     for name in DEVICES.read_all(replaced).keys() - DEVICES.read_all(restored).keys():
         DEVICES.write(restored, name, DeviceRecord())
-
-
-RECORD_TABLE = "node_state"
