@@ -4,11 +4,22 @@ Raise it with any change that the other side would misread. Programs with differ
 anything is written, so no code serves an earlier program. Plain REST and MCP callers are never checked.
 """
 
+from urllib.parse import quote
+
 from cortex.errors import Unavailable
 
 PROTOCOL = 2
 # Cortex 0.4.0 and earlier name no number.
 UNNUMBERED = 1
+PROJECT_HEADER = "cortex-project"
+
+
+def build_project_header(project: str = "") -> dict[str, str]:
+    """Return the header that names this program's protocol, and its current project if it has one.
+
+    A server without a number would ignore a separate header, but refuses a project that begins with a dash.
+    """
+    return {PROJECT_HEADER: f"-protocol-{PROTOCOL}/{quote(project, safe='')}"}
 
 
 def make_mismatch_error(own: str, other: str, other_protocol: int) -> Unavailable:

@@ -19,6 +19,7 @@ from msgspec import Struct, structs
 from cortex.app import App, create_context_without_database, get_default_actor, open_private_app
 from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
+from cortex.base.protocol import build_project_header
 from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.invocation import report_target
@@ -48,7 +49,7 @@ from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
 from cortex.ops.verification import offline_verifier
-from cortex.server.headers import HEADS, build_project_header
+from cortex.server.headers import HEADS
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
 from cortex.settings.connections import Connection, apply_connection, refuse_unbound

@@ -4,9 +4,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+from cortex.base.protocol import build_project_header
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER, build_project_header
+from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

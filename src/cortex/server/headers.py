@@ -5,12 +5,12 @@ from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from ipaddress import ip_address
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 from cortex.base import limits, protocol
 
 # The client's current project and agent name, both percent-encoded.
-PROJECT = "cortex-project"
+PROJECT = protocol.PROJECT_HEADER
 AGENT = "cortex-agent"
 # The client's working folder. It is used only if the caller is the database's owner.
 FOLDER = "cortex-folder"
@@ -26,15 +26,9 @@ HEADS = "cortex-heads"
 # Proxies add these headers. A proxied request is not local, even if the connection is.
 _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}
 
-# Cortex's own programs put their protocol number before the name in PROJECT. A server from before protocol numbers
-# would ignore a header of its own, but refuses a name that begins with a dash before it runs the request.
+# This matches the prefix that `protocol.build_project_header` writes.
 _PROTOCOL_PREFIX = re.compile(r"-protocol-([0-9]{1,9})/")
 _UNNUMBERED_USER_AGENT = "cortex/0."
-
-
-def build_project_header(project: str = "") -> dict[str, str]:
-    """Return the header that names this program's protocol, and its current project if it has one."""
-    return {PROJECT: f"-protocol-{protocol.PROTOCOL}/{quote(project, safe='')}"}
 
 
 def read_project(headers: Mapping[str, str]) -> str:

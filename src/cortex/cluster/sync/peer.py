@@ -8,6 +8,7 @@ import httpx2
 from msgspec import Struct
 
 from cortex.base import limits, metrics
+from cortex.base.protocol import build_project_header
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.urls import is_loopback_url
 from cortex.base.version import __version__
@@ -16,7 +17,6 @@ from cortex.errors import Invalid, TooLarge, Unavailable
 from cortex.ops.client import http, responses
 from cortex.ops.operation import Request
 from cortex.ops.sync import compression
-from cortex.server.headers import build_project_header
 
 CONNECT_SECONDS = 5
 # The read timeouts. A large message gets more time, because the peer stores it before it responds.

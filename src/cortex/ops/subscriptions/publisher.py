@@ -6,6 +6,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from cortex.base.protocol import build_project_header
 from cortex.base.quoting import abridge
 from cortex.base.system import http_post
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
@@ -14,7 +15,6 @@ from cortex.memory.subscriptions.feed import REPLY_BYTES_MAX, Feed
 from cortex.ops.client import responses
 from cortex.ops.subscriptions.publishing import FEED_PATH, ReadFeed
 from cortex.ops.subscriptions.records import SubscriptionRecord
-from cortex.server.headers import build_project_header
 
 REQUEST_SECONDS = 30
 # The part of a publisher's error message that is kept.

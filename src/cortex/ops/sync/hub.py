@@ -11,6 +11,7 @@ from msgspec import Meta, structs
 
 from cortex.base import urls
 from cortex.base.plurals import format_count
+from cortex.base.protocol import build_project_header
 from cortex.base.result import Result
 from cortex.base.system import files, http_post
 from cortex.db.connect import Tx, query_integer, query_value
@@ -33,7 +34,6 @@ from cortex.ops.private import earlier_prompts, enable, moving, sharing
 from cortex.ops.sync import admit, hub_file, leaving, private_changes, repair_clock, verdicts
 from cortex.ops.sync.hub_file import HubAddress
 from cortex.ops.sync.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
-from cortex.server.headers import build_project_header
 from cortex.settings.connections import refuse_replication
 from cortex.votes import log as votes_log
 
