@@ -263,7 +263,7 @@ def test_author_can_update_a_pinned_preference(open_program):
 
 
 @pytest.mark.parametrize("change", ["restore", "move", "undo"])
-def test_preference_keeps_its_author_under_a_new_id(laptop, open_program, change):
+def test_preference_keeps_its_author_through_a_move_or_undo(laptop, open_program, change):
     ben = open_program("ben")
     stored = ben.store(SKIPPING, type="preference", project="acme/old" if change == "move" else SHOP)
     key = laptop.acme.make_key(name="ana", scopes=["admin"])

@@ -16,7 +16,7 @@ import pytest
 
 import cortex
 from cortex.cli.main import main
-from cortex.requests import PinFact, SetHub, SyncHub, UnsetHub
+from cortex.requests import PinFact, SetHub, SyncHub, UnretractFact, UnsetHub
 from cortex.retrieval.embed.stub import WordEmbedder
 from earlier_releases import use_release
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
@@ -99,6 +99,8 @@ def write_history(user):
     turns = [{"role": ("assistant", "user")[number % 2], "content": text} for number, text in enumerate(texts)]
     messages = user.add(turns, thread="food").facts
     user.revise(messages[2].id, content="A table for two people?")
+    user.retract(messages[1].id)
+    user.call(UnretractFact(id=messages[1].id))
     user.retract(messages[3].id)
     user.forget(messages[4].id)
     user.call(PinFact(id=user.store("Works in Oslo", key="office", valid_from="2020-01-01").id))

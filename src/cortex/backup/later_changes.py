@@ -1,8 +1,8 @@
 """Decides which removals since a backup still apply after its restore. Nothing here writes.
 
-Many changes remove one fact and add another: a replacement, an edited or moved file, an undone retraction, a merge of
-repeats, `private share`. A restore drops the newer fact, so repeating only the removal would lose the statement. A
-removal therefore applies only if it stands alone, or if its other half survives the restore.
+Many changes remove one fact and add another: a replacement, an edited or moved file, a merge of repeats,
+`private share`. A restore drops the newer fact, so repeating only the removal would lose the statement. A removal
+therefore applies only if it stands alone, or if its other half survives the restore.
 """
 
 from collections import defaultdict

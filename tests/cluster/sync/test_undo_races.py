@@ -48,6 +48,7 @@ def test_retraction_that_missed_an_undo_is_a_conflict(hub: Site, laptop: Site, f
     retract_and_undo(hub, fact_id)
     laptop.call(r.RetractFact(id=fact_id))
     assert_converged(hub, laptop, fact_id, conflicts=1)
+    assert hub.call(r.ListConflicts()).conflicts[0].other.actor == "laptop"
 
     hub.call(r.SettleConflict(id=fact_id, keep="other"))
     laptop.sync()

@@ -14,7 +14,7 @@ from sampling import mark_cases
 
 CHUNK = 25
 # These chunks have the seeds that find the planted errors.
-QUICK_SEEDS = [*range(50), *range(125, 150)]
+QUICK_SEEDS = [*range(50), *range(150, 175)]
 SOAK_SEEDS = 5_000
 CHUNKS = mark_cases([(first,) for first in range(0, SOAK_SEEDS, CHUNK)], lambda first: first in QUICK_SEEDS)
 
@@ -43,7 +43,7 @@ PLANTED = {
         R + "rule:Renames.derive_project", "at = renames[following]", "return renames[following][6]", 3,
     ),
     "a foreign rename is ignored": (R + "placement:settle_projects", "if (entries :=", "if not (entries :=", 0),
-    "an unread project is renamed": (R + "placement:settle_projects", "name in names and ", "", 129),
+    "an unread project is renamed": (R + "placement:settle_projects", "name in names and ", "", 171),
     "slots by arrival": ("memory.versions.slots:list_values", "r.rev, r.fact_id", "r.id", 18),
     "a second store is dropped": (
         R + "intake:_SliceWriter._store_revision", "fact_row[1] is None", "fact_row[1] is None and entry.leaf.parent", 4,
@@ -57,7 +57,7 @@ PLANTED = {
     "neighbours by arrival": ("memory.gate.gated:find_neighbours", "r.seq, r.rev", "r.seq, r.id", 2),
     "lists by arrival": ("memory.gate.pages:read_page", '"r.rev"', '"r.id"', 0),
     "own changes unsettled": (R + "settle:settle_own_entries", "settle_facts(", "slice(", 15),
-    "own renames unsettled": (R + "settle:settle_own_entries", "if renamed and", "if False and", 25),
+    "own renames unsettled": (R + "settle:settle_own_entries", "if renamed and", "if False and", 161),
     "no scrub": (R + "erasures:make_tombstone", "erased_at = ?4", "erased_at = ?4, scrubbed_at = ?4", 3),
     "a fast clock ends caching": ("memory.runtime.answer_cache:compute_expiry", "not change_order.is_merged(tx)", "True", 3),
     "stale kept answers": (R + "settle:settle_facts", "changed.add(project)", "pass", 0),

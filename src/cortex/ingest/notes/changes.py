@@ -41,7 +41,7 @@ _FOLLOWED = (
 class NoteOrigin(Struct, frozen=True, omit_defaults=True):
     """The source of a fact, in its `meta`: the file, the note's checksum, and whether the note was deleted.
 
-    `note` is the note's id. It differs from the fact's after a move, an edit in a list, or an undone retraction.
+    `note` is the note's id. It differs from the fact's after a move, an edit in a list, or an older undo.
     """
 
     file: str
@@ -309,7 +309,7 @@ def _read_stored(tx: Tx) -> dict[str, StoredNote]:
     rows: Any = tx.execute(_FOLLOWED)
     facts = list(map(lookup.decode_fact, rows))
     stored = {fact.id: StoredNote(fact, origin) for fact in facts if (origin := _read_origin(fact))}
-    # The copy that undoes a retraction has the same origin. Earlier releases did not put the note's id there.
+    # Earlier releases undid a retraction with a copy. It has the same origin, which may lack the note's id.
     retracted = {each.origin: each.fact.id for each in reversed(stored.values()) if each.fact.retired_at}
     for fact, origin in stored.values():
         if not origin.note and origin in retracted:

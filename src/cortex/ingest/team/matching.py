@@ -140,7 +140,7 @@ def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> reconcile.Statem
         decision = "corrected"
     elif entry_marks.is_marked(tx, RESTATED, fact.id):
         decision = "restated"
-    # An undone retraction is followed by a copy of the same text.
+    # In older data, an undone retraction is followed by a copy of the same text.
     retracted = (old[-1] for old, new in pairwise(versions) if old[-1].retired_at and old[-1].content != new[0].content)
     withdrawn = frozenset(words for one in retracted for words in sentences.collect(one.content))
     return reconcile.Statement(last_read, text, decision, linked.has_lapsed, withdrawn - sentences.collect(text))

@@ -233,7 +233,7 @@ def _is_mostly_forgotten(part: FilePart, text: ForgottenText) -> bool:
 
 
 def _find_undone(erased: dict[str, list[_Revision]], copies: dict[str, list[_Revision]]) -> list[str]:
-    """Find the other side of an undone retraction. The undo stored an exact copy, with the original's start time."""
+    """Find the other side of an earlier release's undo, which stored an exact copy with the original's start time."""
 
     def describe(one: _Revision) -> tuple[object, ...]:
         return one.project, one.valid_from, one.part._replace(meta=None)

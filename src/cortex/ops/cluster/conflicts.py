@@ -126,7 +126,7 @@ def _read_side(tx: Tx, rev: str, fact: Fact, differing: list[str]) -> ConflictSi
     rows: Any = tx.execute(
         "SELECT t.kind = 'retract', t.ts, l.origin, t.actor FROM transactions AS t CROSS JOIN ledger_log AS l"
         " ON l.id = t.log WHERE t.subject = ?1 AND (t.rev = ?2 OR t.kind = 'retract' AND t.parent = ?2"
-        " AND t.digest IS NULL) ORDER BY 1 DESC, 2, 3 LIMIT 1",
+        " AND t.digest IS NULL) ORDER BY 1 DESC, 2 DESC, 3 LIMIT 1",  # an earlier retraction may be undone
         (fact.id, rev),
     )
     [(retracted, at, origin, actor)] = rows
