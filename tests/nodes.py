@@ -12,7 +12,6 @@ from pathlib import Path
 import cortex
 import forked
 from cortex.ops.node.database_file import InitNode
-from earlier_releases import return_to_schema_19
 
 
 @dataclass(frozen=True)
@@ -42,8 +41,6 @@ def run_server(folder: Path, *options: str, fresh: bool = False, **variables: st
     with cortex.open(db, home=db.parent, project="here", agent="tester", embedder_kind="none") as memory:
         key = memory.call(InitNode()).api_key
     assert key is not None
-    if "PYTHONPATH" in variables:  # from `use_release`
-        return_to_schema_19(db.parent)
     with forked.Popen(
         [sys.executable, "-m", "cortex", "serve", *([] if "--port" in options else ["--port", "0"]), *options],
         env={**inherited, **defaults, **variables},

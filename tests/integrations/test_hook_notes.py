@@ -266,6 +266,19 @@ def test_note_in_a_language_without_spaces_is_matched(home: Home):
     assert ask(home, "把按钮改成蓝色") == ""
 
 
+def test_selection_has_only_the_section_that_the_hook_points_to(home: Home):
+    import_files(home, {"webhooks.md": NOTE})
+    prompt = "duplicate emails from the stripe webhook"
+
+    with home.open() as memory:
+        selected = memory.hook_facts(prompt)
+        offered = memory.hook_facts(prompt, raw_scores=True)
+
+    assert selected.list_part_ids()
+    assert [fact.id for fact in selected.facts] == list(selected.note_parts)
+    assert selected.list_part_ids() <= {fact.id for fact in offered.facts}
+
+
 def test_loose_request_does_not_loosen_sections(home: Home):
     import_files(home, {"web/CLAUDE.md": "These rules come from many PRs."})
 

@@ -4,8 +4,6 @@ import json
 import os
 import shutil
 import signal
-import subprocess
-import sys
 import threading
 import time
 from contextlib import ExitStack, contextmanager
@@ -22,7 +20,6 @@ from cortex.cli import browser_sign_in, exit_codes
 from cortex.client import sign_in
 from cortex.client.connecting.checks import open_sign_in
 from cortex.settings.connections import read_connections
-from earlier_releases import use_release
 
 FACT = "Invoices are sent on the 3rd"
 
@@ -129,20 +126,6 @@ def test_admin_scope_is_kept_until_it_is_dropped(ana, node, identity):
     assert not ana.is_accepted(tokens)
     ana.sign_in()
     assert "scope write" in ana.run("doctor")
-
-
-def test_connection_of_an_earlier_release_keeps_the_admin_scope(ana, node, identity):
-    identity.account = "root"
-    command = [sys.executable, "-m", "cortex", "connect", node.url, "--sign-in", "--yes"]
-    environ = os.environ | use_release("2f9b56ae") | {"BROWSER": "echo"}
-    with subprocess.Popen(command, env=environ, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True) as old:
-        visit(consent(old.stdout.readline().strip()))
-        assert old.wait(60) == 0
-
-    ana.expire_tokens()
-    assert "scope admin" in ana.run("doctor")
-    ana.sign_in()
-    assert "scope admin" in ana.run("doctor")
 
 
 def test_admin_scope_that_is_not_granted_is_reported(ana, node):

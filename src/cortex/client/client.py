@@ -343,7 +343,7 @@ class Client:
         if error.reason == "unsupported_operation":
             return Unavailable(
                 f"{self._host} does not support {operation.name}",
-                "check the URL and the server's version of Cortex",
+                "check the URL, and that this server offers the operation",
                 reason=error.reason,
             )
         if error.reason == "overloaded":

@@ -43,7 +43,7 @@ class Connection(Struct, frozen=True, kw_only=True, omit_defaults=True):
     # True if `key` is the id of a sign-in. Its tokens are stored apart, so a refresh does not change the connection.
     is_sign_in: bool = False
     person: str | None = None
-    # The scope at the time of connecting, if the server reported it.
+    # The scope at the time of connecting.
     scope: Literal["read", "write", "admin"] = "write"
 
     def __repr__(self) -> str:

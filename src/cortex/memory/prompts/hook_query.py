@@ -105,7 +105,8 @@ class HookFacts(Selection, frozen=True, kw_only=True):
     other facts that say the same. `passages` holds the part of a long fact that matches the prompt. `unvouched` lists
     the ids to set apart. `unread` is the number of further facts that did not fit. `scores` is set on request.
     For a briefing, `loaded` holds the sections of `without_documents`. The hook checks them, but does not show them.
-    `note_parts` maps the section that leads a note to the note's other sections. The hook points to the first.
+    `note_parts` maps a note's leading section to the ids of the note's other sections. The hook only points to the
+    first, so `facts` leaves the others out, unless `scores` or `later` needs them.
     `loose` are the leading sections that match only well enough for a session's first prompt.
     `aliases` are the project's former names, under which a client may still have private facts.
     For a briefing, `followed_stamp` is the stamp of the record of the project's followed documents, and
@@ -125,6 +126,12 @@ class HookFacts(Selection, frozen=True, kw_only=True):
 
     def list_part_ids(self) -> set[str]:
         return {part for parts in self.note_parts.values() for part in parts}
+
+    def drop_note_parts(self) -> HookFacts:
+        """Keep only the sections that a hook points to, and those that it may quote as updates."""
+        dropped = self.list_part_ids().difference(self.note_parts, self.later, *self.later.values())
+        passages = {fact_id: text for fact_id, text in self.passages.items() if fact_id not in dropped}
+        return structs.replace(self, facts=[fact for fact in self.facts if fact.id not in dropped], passages=passages)
 
     def hide_project(self, project: str | None) -> HookFacts:
         named = {fact_id: fact for fact_id, fact in self.named.items() if fact.project != project}

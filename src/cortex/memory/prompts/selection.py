@@ -41,6 +41,13 @@ def select_facts(
     searches: PromptSearches | None = None,
 ) -> HookFacts:
     """Select, rank and link the facts of the local databases and those that a server returned for the same query."""
+    selected = _select_with_included(sources, query, now, remote, searches)
+    return selected if query.raw_scores else selected.drop_note_parts()
+
+
+def _select_with_included(
+    sources: Sequence[FactSource], query: HookQuery, now: str, remote: HookFacts, searches: PromptSearches | None
+) -> HookFacts:
     if not (sources[0].filters.included or any(map(ranks.is_included, remote.facts))):
         return _select_together(sources, query, now, remote, searches)
     from cortex.memory.recall import included  # most projects include none
