@@ -70,7 +70,7 @@ class Table[K, V]:
         return self._select(tx, f"EXISTS (SELECT 1 FROM fact WHERE id = {self._key[-1]})")
 
     def write(self, tx: Tx, key: K, value: V) -> None:
-        row = structs.asdict(value) if isinstance(value, Struct) else {self._value: value}
+        row: dict[str, object] = structs.asdict(value) if isinstance(value, Struct) else {self._value: value}
         row.update(zip(self._key, _split_key(key), strict=True))
         insert = f"INSERT OR REPLACE INTO main.{self.name} ({', '.join(row)}) VALUES ({', '.join('?' * len(row))})"
         tx.execute(insert, list(map(_encode, row.values())))
