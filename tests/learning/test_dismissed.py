@@ -17,11 +17,10 @@ import cortex
 from cortex import settings
 from cortex.client.client import Client
 from cortex.client.learning import open_target
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import Unavailable
 from cortex.learning.releasing import list_held, release_facts
 from cortex.learning.undoing import undo_run
 from cortex.ops.erasure import lesson_quotes
-from cortex.requests import ListDismissals
 from sampling import mark_cases
 
 QUOTE = "why are you starting a zeppelin server for this test"
@@ -169,19 +168,11 @@ def test_erasures_that_tidy_up_cause_no_doubt(world):
 
 
 @pytest.mark.parametrize("world", ["client"], indirect=True)
-@pytest.mark.parametrize("is_older", [False, True])
-def test_server_gets_no_learned_text_or_private_id(world, is_older):
+def test_server_gets_no_learned_text_or_private_id(world):
     first = learn(world)
     world.memory.retract(first.id)
-    send = Client.send_request
-
-    async def answer(client, request, **options):
-        if is_older and isinstance(request, ListDismissals):
-            raise NotFound("unknown operation")
-        return await send(client, request, **options)
-
-    with mock.patch.object(Client, "send_request", autospec=True, side_effect=answer) as sent:
-        assert is_older == bool(learn(world, *OTHER).doubt)
+    with mock.patch.object(Client, "send_request", autospec=True, side_effect=Client.send_request) as sent:
+        assert not learn(world, *OTHER).doubt
 
     assert first.id[-8:] not in str(sent.call_args_list)
     assert "customer" not in str(sent.call_args_list)

@@ -13,6 +13,7 @@ from tests.subscriptions.servers import BOOK
 
 import cortex
 from cortex import requests as r
+from cortex.base.protocol import PROTOCOL
 from cortex.base.version import __version__
 from cortex.memory.subscriptions import feed
 from cortex.ops.subscriptions.operations import Subscribed
@@ -75,6 +76,7 @@ def test_publisher_learns_nothing_of_the_subscriber(pair: WatchedPair) -> None:
             "Connection: close",
             f"Content-Length: {len(body)}",
             "Content-Type: application/json",
+            f"Cortex-Project: -protocol-{PROTOCOL}/",
             f"Host: {urlsplit(pair.proxy.url).netloc}",
             f"User-Agent: cortex/{__version__}",
         }
