@@ -289,6 +289,7 @@ def test_any_id_erases_a_restored_and_moved_fact(
     say(f"pin {first['id']}")
     say(f"retract {first['id']}")
     assert ask(f"retract {first['id']} --undo")["id"] == first["id"]
+    assert say(f"history {first['id']}").count("retracted") == 1
     assert "not retracted" in say(f"retract {first['id']} --undo", 1)
 
     moved = ask(f"revise {first['id']} 'The {word} is awake' --project zoo")

@@ -508,8 +508,9 @@ def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
 
 def _format_revisions(revisions: list[Fact], screen: Screen) -> Iterator[str]:
     for number, fact in enumerate(revisions):
-        # Earlier revisions were retired by their successors. Only the last one can have been retracted.
-        current = structs.replace(fact, retired_at=None) if fact is not revisions[-1] else fact
+        # A revision that was retired before its successor was recorded had been retracted.
+        was_revised = fact is not revisions[-1] and str(fact.retired_at) >= revisions[number + 1].recorded_at
+        current = structs.replace(fact, retired_at=None) if was_revised else fact
         if screen.width is not None:  # show the age of each revision, since they usually share one start
             current = structs.replace(current, valid_from=fact.recorded_at, repeated_at=None)
         yield format_fact_line(current, screen, f"  r{fact.revision}  ")
