@@ -136,6 +136,13 @@ def test_subscription_is_refused(server, machine):
     assert ("the source server runs an older Cortex" if server.is_old else server.refusal) in done.stderr
 
 
+def test_new_device_is_refused(server, machine):
+    runs = [run_cortex(machine, "hub", "set", server.url, "--key", server.key), run_cortex(machine, "hub", "sync")]
+
+    assert runs[-1].returncode != 0
+    assert "runs an older Cortex" in "".join(done.stdout + done.stderr for done in runs)
+
+
 def test_hooks_go_on_with_the_private_facts(server, client):
     assert run_cortex(client, "store", PRIVATE, "--private").returncode == 0
     event = {"cwd": client["HOME"], "transcript_path": ""}

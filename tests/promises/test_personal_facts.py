@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,18 @@ def run_earlier(mate: Teammate, *words: str) -> Any:
         done = subprocess.run(command, env=env, capture_output=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return json.loads(done.stdout)
+
+
+@contextmanager
+def serve(host: Teammate, port: str, **variables: str) -> Iterator[str]:
+    command = [sys.executable, "-m", "cortex", "serve", "--port", port]
+    with host.at_work():
+        process = subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.PIPE, text=True)
+    with process:
+        try:
+            yield process.stdout.readline().strip()
+        finally:
+            process.terminate()
 
 
 def list_personal(mate: Teammate) -> list[str]:
@@ -376,13 +389,18 @@ def test_upgraded_device_keeps_its_choice_to_share(ana: Teammate, node: Node) ->
 
 
 @pytest.mark.slow
-def test_upgrade_erases_nothing_that_a_hub_has(ana: Teammate, node: Node) -> None:
-    run_earlier(ana, "hub", "set", node.url, "--key", node.key, "--share-user")
-    run_earlier(ana, "store", PERSONAL)
-    run_earlier(ana, "hub", "sync")
+def test_upgrade_erases_nothing_that_a_hub_has(ana: Teammate, tmp_path: Path) -> None:
+    hub = Teammate(tmp_path / "hub", tmp_path / "hub" / "work")
+    hub.clone.mkdir(parents=True)
+    key = run_earlier(hub, "init")["api_key"]
+    with serve(hub, "0", **use_release(COMMITS["0.4.0"])) as url:
+        run_earlier(ana, "hub", "set", url, "--key", key, "--share-user")
+        run_earlier(ana, "store", PERSONAL)
+        run_earlier(ana, "hub", "sync")
     run_earlier(ana, "store", "I prefer tabs")
-    ana.variables |= {"CORTEX_HUB_URL": node.url, "CORTEX_HUB_KEY": node.key}  # such a device never chose to share
-    sync(ana)
+    ana.variables |= {"CORTEX_HUB_URL": url, "CORTEX_HUB_KEY": key}  # such a device never chose to share
+    with serve(hub, url.rpartition(":")[2]):
+        sync(ana)
     assert list_personal(ana) == [PERSONAL, "I prefer tabs"]
-    assert has_text(node.db, PERSONAL)
-    assert not has_text(node.db, "I prefer tabs")
+    assert has_text(hub.home / ".cortex/cortex.db", PERSONAL)
+    assert not has_text(hub.home / ".cortex/cortex.db", "I prefer tabs")

@@ -44,6 +44,8 @@ if TYPE_CHECKING:
     from cortex.server.rest.sync import SyncRoute
 
 SYNC_PATH = "/v1/sync"
+# A sync message has the protocol number itself. A device's probe passes, since it would take a refusal for a wrong URL.
+_ANY_PROTOCOL_PATHS = frozenset({SYNC_PATH, "/v1/hub/info"})
 # The only route that a removed member still serves, so that monitoring can detect the removal.
 _CLUSTER_STATUS_PATH = "/v1/cluster/status"
 # An overloaded server still runs these, so that an admin can find the API key or person that causes the load.
@@ -65,7 +67,7 @@ class RestBase(ABC):
         headers = decode_headers(scope["headers"])
         task = self._deadlines.begin()
         try:
-            if scope["path"] != SYNC_PATH:  # a sync message has the number itself
+            if scope["path"] not in _ANY_PROTOCOL_PATHS:
                 check_protocol(headers)
             reply = await self._reply(scope, headers, receive, send)
         except CortexError as error:
