@@ -736,7 +736,7 @@ class Methods:
     async def unretract(self, id: str, *, if_revision: int | None = None) -> StoredFact:
         """Bring back a retracted fact.
 
-        It keeps its date and pin. It gets a new id, with you as its author and without votes.
+        It keeps its id, author, date, votes and pin.
         """
         return await self.call(UnretractFact(**_drop_unset(locals())))
 
@@ -1059,7 +1059,7 @@ class Methods:
     async def review_undo(self, decisions: list[str] | None = None) -> ReviewOutcome:
         """Undo review decisions, by default your latest one.
 
-        Their items return to the queue. A retracted fact comes back with a new id and without its votes.
+        Their items return to the queue. A retracted fact comes back with its id and votes.
         """
         return await self.call(UndoReview(**_drop_unset(locals())))
 
