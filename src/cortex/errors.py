@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import ClassVar, Literal
 
 Reason = Literal[
+    "closed",
     "forgotten",
     "history_rewritten",
     "no_embedder",
@@ -242,6 +243,10 @@ def by_kind[T](table: Mapping[str, T], error: type[CortexError]) -> T:
 def advise_extra(extra: str) -> str:
     """Return the hint for a missing extra. It names a path, because a package index could serve anyone's code."""
     return f'in Cortex\'s source folder, run pip install ".[{extra}]"'
+
+
+def make_closed_error() -> Invalid:
+    return Invalid("the memory is closed", "open it again", reason="closed")
 
 
 def describe_invalid(error: Exception) -> str:

@@ -172,6 +172,17 @@ def test_newer_client_is_told_to_upgrade_the_server(new_server):
     assert response.json()["hint"] == "upgrade Cortex on the server"
 
 
+def test_mcp_proxy_that_must_not_be_recorded_is_refused(new_server):
+    """The server no longer reads this header of 0.4.0, and would record the session."""
+    headers = {"authorization": f"Bearer {new_server.key}", "cortex-keep": "off", "accept": "application/json"}
+    ping = {"jsonrpc": "2.0", "id": 1, "method": "ping"}
+
+    response = httpx2.post(f"{new_server.url}/mcp", headers=headers, json=ping, trust_env=False)
+
+    assert response.is_error
+    assert new_server.refusal in response.text
+
+
 def test_plain_caller_is_served_and_shares_no_cached_response(new_server):
     path = "/v1/search?query=invoices"
     for _ in range(4):

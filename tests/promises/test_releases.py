@@ -17,6 +17,8 @@ pytestmark = pytest.mark.system
 VERSIONS = list(COMMITS)
 # Only Cortex's own programs use these routes, and the protocol number covers them.
 OWN_PROTOCOL = ("route post /v1/sync ", "route post /v1/hub/info ")
+# The upgrade guide has a step for each of these.
+REMOVED_FIELDS = {"accepts_origins", "accepts_published"}
 FORGOTTEN = "The vault is behind the zebra painting"
 
 # An application of any release. It prints the ids of its facts.
@@ -119,7 +121,7 @@ def test_every_documented_interface_is_still_offered(tmp_path):
     """Compare the commands, options, settings, Python methods, MCP tools, routes and JSON fields."""
     script = Path(__file__).with_name("list_interfaces.py")
     earlier = Installation(tmp_path / "earlier", LAST_VERSION).run_python(script)
-    manual = set(split_names("\n".join(read_manual(LAST_RELEASE).values())))
+    manual = set(split_names("\n".join(read_manual(LAST_RELEASE).values()))) - REMOVED_FIELDS
 
     current = Installation(tmp_path / "current").run_python(script, stdin=earlier)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.app import App
 from cortex.base.system.loop_thread import LoopThread
-from cortex.errors import Invalid, Unavailable
+from cortex.errors import Invalid, Unavailable, make_closed_error
 from cortex.learning.background import STOP_SECONDS, BackgroundLearner, LearningSite, choose_poll_seconds
 from cortex.learning.messages import Ask
 from cortex.learning.models import failures
@@ -60,7 +60,7 @@ class ProgramLearner:
         self._settings = settings
         self._is_in_use = False
         self._model = model
-        self._thread = LoopThread("cortex-learning", partial(asyncio.sleep, 0), lambda: Invalid("the memory is closed"))
+        self._thread = LoopThread("cortex-learning", partial(asyncio.sleep, 0), make_closed_error)
         self._thread.submit(self._run())
 
     def mark_in_use(self) -> None:

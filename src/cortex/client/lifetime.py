@@ -21,7 +21,7 @@ from cortex.base.system.loop_thread import LoopThread
 from cortex.client import temporary_memory
 from cortex.client.opening import open_routed_app
 from cortex.db import connect
-from cortex.errors import CortexError, Invalid
+from cortex.errors import Invalid, make_closed_error
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
@@ -79,7 +79,7 @@ class MemoryLifetime:
         self.app = None
         self.postgres = None
         self._changing = threading.RLock()
-        self._thread = LoopThread("cortex-api", self._close_client, _make_closed_error)
+        self._thread = LoopThread("cortex-api", self._close_client, make_closed_error)
         self._client: Client | None = None
         # A stack, in which None stands for a loop that was not needed yet.
         self._idle_loops: list[BlockingLoop | None] = [None] * BLOCKING_LOOPS_MAX
@@ -91,7 +91,7 @@ class MemoryLifetime:
             return app
         with self._changing, forks.GATE.delay_fork():
             if self.is_closed:
-                raise _make_closed_error()
+                raise make_closed_error()
             if self.app is None:
                 settings = self._settings or self._load_settings()
                 if self._learn and self._settings is None:
@@ -167,7 +167,7 @@ class MemoryLifetime:
         try:
             return self._thread.submit(run()).result()
         except CancelledError:
-            raise _make_closed_error() from None
+            raise make_closed_error() from None
         finally:
             waiting.cancel()
 
@@ -221,10 +221,6 @@ class MemoryLifetime:
     async def _close_client(self) -> None:
         if self._client is not None:
             await self._client.close()
-
-
-def _make_closed_error() -> CortexError:
-    return Invalid("the memory is closed", "open it again")
 
 
 def _enter_child() -> None:

@@ -45,7 +45,7 @@ async def list_rename_times(target: LearnTarget) -> set[str]:
     """Return when a project with this name was renamed. Earlier projects may have had the name too."""
     renames: list[ProjectRename] = []
     for call in (target.call, target.private.call):
-        renames += (await call(ListProjects(renamed=True))).renames or []
+        renames += (await call(ListProjects(renamed=True))).renames
     return {rename.at for rename in renames if rename.old == target.project}
 
 

@@ -17,7 +17,7 @@ from psycopg.conninfo import conninfo_to_dict
 from psycopg_pool import ConnectionPool, PoolClosed, PoolTimeout
 
 from cortex.base.system import forks
-from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable
+from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated, Unavailable, make_closed_error
 
 POSTGRES_CONNECTIONS_MAX = 8
 CONNECT_SECONDS = 5
@@ -197,7 +197,7 @@ def describe_error(error: psycopg.Error) -> str:
 
 def _translate(error: psycopg.Error) -> CortexError:
     if isinstance(error, PoolClosed):
-        return Invalid("the memory is closed", "open it again")
+        return make_closed_error()
     if isinstance(error, PoolTimeout):
         return Unavailable(str(error), f"try again; if it lasts, {_CONNECT_HINT}", _RETRY_AFTER_MS)
     if isinstance(error, errors.LockNotAvailable):

@@ -24,7 +24,7 @@ from cortex.db.connect import query_integer, query_value
 from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
-from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable, make_closed_error
 from cortex.ingest.imports.import_files import note_pending
 from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
@@ -152,7 +152,7 @@ class PostgresStore:
         except RuntimeError:
             if not self._is_closed:
                 raise
-            raise Invalid("the memory is closed", "open it again") from None
+            raise make_closed_error() from None
         return await asyncio.wrap_future(future)
 
     async def _run_queue_statement(self, statement: str, values: dict[str, Any]) -> Rows:

@@ -29,6 +29,8 @@ _FORWARDED = {"forwarded", "x-forwarded-for", "x-real-ip", "via"}
 # This matches the prefix that `protocol.build_project_header` writes.
 _PROTOCOL_PREFIX = re.compile(r"-protocol-([0-9]{1,9})/")
 _UNNUMBERED_USER_AGENT = "cortex/0."
+# With this header, an MCP proxy without a number asks not to be recorded. Otherwise it is a plain MCP caller.
+_UNNUMBERED_PROXY = "cortex-keep"
 
 
 def read_project(headers: Mapping[str, str]) -> str:
@@ -41,7 +43,7 @@ def check_protocol(headers: Mapping[str, str]) -> None:
     """Refuse a Cortex program that has another protocol. All other callers pass."""
     if prefix := _PROTOCOL_PREFIX.match(headers.get(PROJECT, "")):
         number = int(prefix[1])
-    elif headers.get("user-agent", "").startswith(_UNNUMBERED_USER_AGENT):
+    elif headers.get("user-agent", "").startswith(_UNNUMBERED_USER_AGENT) or _UNNUMBERED_PROXY in headers:
         number = protocol.UNNUMBERED
     else:
         return

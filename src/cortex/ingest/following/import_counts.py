@@ -40,7 +40,6 @@ class ImportCounts(Result, frozen=True, kw_only=True):
     """The counts, in the order of the requested names."""
 
     documents: list[ImportCount]
-    accepts_published: Annotated[bool, Meta(description="Whether an import may have `published`.")] = False
 
 
 class CountImports(Request[ImportCounts], frozen=True, kw_only=True):
@@ -68,7 +67,7 @@ async def count_imports(ctx: Context, request: CountImports) -> ImportCounts:
         return ImportCount(name=name, revisions=revisions, last_at=last_at, is_published=commit is not None)
 
     counts = await ctx.database.read(lambda tx: [count(tx, name) for name in request.names])
-    return ImportCounts(documents=counts, accepts_published=True)
+    return ImportCounts(documents=counts)
 
 
 def _read_imports(tx: Tx, index: DocumentIndex, name: str) -> tuple[int, str, str | None]:

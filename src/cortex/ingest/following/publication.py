@@ -16,7 +16,6 @@ from cortex.importers.following.sources import FollowedFile, FollowedSource, Sou
 from cortex.importers.items import sanitize_label
 from cortex.importers.sources import folders
 from cortex.ingest.following import moves, project_record, shared_versions
-from cortex.ingest.following.import_counts import CountImports
 from cortex.ingest.following.project_record import LEFT_OUT, find_start
 from cortex.ingest.following.source_run import SourceRun, build_naming
 from cortex.ingest.team import clone, ordering
@@ -45,7 +44,7 @@ class Publication:
         self.has_branch = False
         # True if the clone was made from a checkout, and its user did not ask to follow anything.
         self.is_scratch = False
-        # The field `published` of the run's requests. It is None for a server that does not know it.
+        # The field `published` of the run's requests. It is None until `begin`.
         self.fence: dict[str, str] | None = None
 
     @property
@@ -87,9 +86,7 @@ class Publication:
     async def begin(self, stored: Iterable[str]) -> None:
         """Prepare to write. `stored` has the names of the memory's documents."""
         run = self._run
-        with suppress(NotFound):
-            if (await run.access.call(CountImports(names=[], project=run.source.project))).accepts_published:
-                self.fence = {self._name: self.commit[:40]}
+        self.fence = {self._name: self.commit[:40]}
         await run_git_work(self._adopt_deleted, [name for name in stored if not run.is_stopped(name)])
         # After a change and its revert the files are the same, but a clone between the two must not import its own.
         if run.replaces or await run_git_work(self._has_new_commits):

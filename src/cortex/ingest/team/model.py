@@ -77,7 +77,6 @@ class TeamMemory(Result, frozen=True, kw_only=True):
     versions: list[TeamVersion]
     links: list[TeamLink]
     awaited: list[str]
-    accepts_origins: Annotated[bool, Meta(description="Whether an update may have `origins`.")] = False
 
 
 class ReadTeamMemory(Request[TeamMemory], frozen=True, kw_only=True):

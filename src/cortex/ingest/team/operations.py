@@ -125,7 +125,6 @@ async def read_team_memory(ctx: Context, request: ReadTeamMemory) -> TeamMemory:
                 if file_id != team.NO_FILE
             ],
             awaited=[one.shared_as for one in linked if one.shared_as and one.standing == "awaited"],
-            accepts_origins=True,
         )
 
     return await ctx.database.read(read)

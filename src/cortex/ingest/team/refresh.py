@@ -136,7 +136,7 @@ def _build_request(
         unread=tree.unread,
         deleted=sorted(deleted)[:TEAM_FILES_MAX],
         former_names=[one.repository for one in former][:TEAM_REPOSITORIES_MAX],
-        origins=origins.find_origins(git, branch.commit, seconds, tree.files) if memory.accepts_origins else {},
+        origins=origins.find_origins(git, branch.commit, seconds, tree.files),
         project=project,
     )
     return request, tree.problems

@@ -74,7 +74,7 @@ class AdapterConnection:
             else:
                 self.run(work)
         except Invalid as error:
-            if error.message != "the memory is closed":
+            if error.reason != "closed":
                 raise
             return False
         return True

@@ -193,7 +193,7 @@ class HookRun:
         self.admitted: set[str] = set()
         # The stamp of the project's followed documents, if the server sent it with a briefing.
         self.followed_stamp: str | None = None
-        # True if the server has named the heads of its ledgers. An older one does not.
+        # True if the server has named the heads of its ledgers.
         self.has_heads = False
         # The ids of the notes in a briefing that are not saved yet.
         self.unsaved_ids: set[str] = set()

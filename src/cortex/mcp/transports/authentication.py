@@ -26,7 +26,7 @@ from cortex.ops.context import Caller
 from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import Permissions
 from cortex.server.authentication import Authenticator
-from cortex.server.headers import AGENT, FOLDER, PROJECT, decode_headers, is_local
+from cortex.server.headers import AGENT, FOLDER, PROJECT, check_protocol, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.project_detection import check_name
 from cortex.settings.value_types import RawSetting
@@ -120,6 +120,7 @@ class ApiKeyAuthenticator:
     def authenticate(self, scope: Scope) -> IncomingMessage:
         """Return a request's incoming message. Raises Unauthenticated, RateLimited, Forbidden or Invalid."""
         headers = decode_headers(scope["headers"])
+        check_protocol(headers)
         admitted = self._authenticator.admit(headers)
         server_settings = self._app.context.settings
         settings = _apply_url_settings(server_settings, scope["query_string"])

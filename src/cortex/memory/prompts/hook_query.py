@@ -50,7 +50,7 @@ class TermCounts(Result, frozen=True):
     size: int
     having: dict[str, int]
     stored: TermCounts | None = None
-    sections: int | None = None
+    sections: int = 0
 
 
 class PromptEmbedding(Result, frozen=True, kw_only=True):

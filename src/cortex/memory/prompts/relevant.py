@@ -70,7 +70,7 @@ def find_relevant(
         episodes += [match for match in unscored if ranks.is_episode(match.fact)]
     passing += [match.fact for match in others]
     scorer = note_match.SectionMatcher(matcher, searches if meant else None)
-    score_min = note_match.compute_score_min(counts.sections or 0) * (_OFFERED_SHARE if query.raw_scores else 1)
+    score_min = note_match.compute_score_min(counts.sections) * (_OFFERED_SHARE if query.raw_scores else 1)
     # A handbook has something about every task, so it needs a close match.
     loose_min = score_min if sources[0].filters.included else note_match.LOOSE_SHARE * score_min
     sections = list(scorer.match_sections(sources, view, meant.nearest_rows if meant else [], loose_min))

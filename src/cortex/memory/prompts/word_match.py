@@ -116,7 +116,7 @@ class WordMatcher:
         self._size = stored.size
         self._weights = {key: _weigh_term(count, stored.size) for key, count in stored.having.items()}
         self._section_weights = {key: _weigh_term(count, counts.size) for key, count in counts.having.items()}
-        sections = sum(part.size if part.sections is None else part.sections for part in parts)
+        sections = sum(part.sections for part in parts)
         return structs.replace(counts, stored=stored, sections=sections)
 
     def list_section_weights(self) -> dict[MatchTerm, float]:

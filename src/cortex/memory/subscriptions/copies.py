@@ -24,7 +24,7 @@ from cortex.memory.subscriptions.origins import find_last_number
 
 _COLUMNS = "fact_id, project, remote_id, stamp, leaf, path, note, vkey, salt, meta"
 _SAVE = f"INSERT OR REPLACE INTO subscribed_fact ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
-# An older cluster member lacks the guard. Its edit gets no stamp, so the next refresh overwrites it.
+# An earlier release let cluster members edit a copy. Such an edit gets no stamp, so the next refresh overwrites it.
 _HELD = (
     f"SELECT s.remote_id, s.fact_id, r.id IS NOT NULL, iif(r.actor = '{ACTOR}', s.stamp, '') FROM subscribed_fact AS s"
     " LEFT JOIN revision AS r ON r.fact_id = s.fact_id AND r.retired_at IS NULL WHERE s.project = ?"

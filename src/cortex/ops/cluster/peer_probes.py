@@ -32,7 +32,7 @@ def _check_reply(name: str, reply: SyncMessage | CortexError, probe: Probe) -> P
         return reply
     answer = reply.probe_answer
     if answer is None or (len(answer.digests), len(answer.hashes)) != (BUCKETS * probe.digests, len(probe.indexes)):
-        return Unavailable(f"{name} sent an incomplete response to the comparison request", "upgrade that node")
+        return Unavailable(f"{name} sent an incomplete response to the comparison request", "check that node's log")
     return answer
 
 

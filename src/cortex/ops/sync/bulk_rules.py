@@ -20,7 +20,7 @@ from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.ops.facts.authors import require_own_text
 from cortex.ops.permissions import Permissions
 
-# Devices of every version commit a bulk removal in batches of this size. The last batch may hold a single fact.
+# Devices commit a bulk removal in batches of this size. The last batch may hold a single fact.
 FULL_BATCH_FACTS = 250
 BATCH_GAP_SECONDS = 60
 

@@ -1,7 +1,7 @@
 """Moves the facts that a machine stored under a project's old name before it heard of the rename.
 
 They would recreate the old project, which ends the alias and splits the team. The merge rule moves only facts that are
-older than a rename, and all versions must agree on that rule. The hub therefore repeats the rename.
+older than a rename, and all nodes must agree on that rule. The hub therefore repeats the rename.
 """
 
 import logging
