@@ -7,6 +7,7 @@ import pytest
 from tests.cli.argv import drive
 from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store
+from tests.promises.test_restore_changes import decide
 
 from cortex.cli import terminal
 
@@ -398,3 +399,49 @@ def test_newer_backup_does_not_revive_what_an_earlier_restore_dropped(db):
     assert any("an earlier restore or rollback dropped" in note for note in report["notes"])
     assert select(db, "SELECT is_blind FROM restore ORDER BY restored_at") == [(0,), (1,)]
     assert any("recalled before an earlier restore" in change["what"] for change in report["carried_over"])
+
+
+def test_undone_retraction_of_a_keys_value_is_kept(db):
+    store("The region is eu", "--key", "region")
+    newer = store("The region is us", "--key", "region")
+    ask("retract", newer)
+    ask("backup", "one.db")
+    ask("retract", newer, "--undo")
+
+    report = ask("restore", "one.db")
+
+    assert list_briefed() == ["The region is us"]
+    assert list_carried(report) == {newer: "revise"}
+    assert ask("ledger", "verify")["ok"]
+
+
+@pytest.mark.parametrize(("is_team", "expected"), [(True, "The cache is Valkey"), (False, "The cache is Redis")])
+def test_fact_is_not_lost_with_a_replacement_that_the_backup_has_as_retracted(db, is_team, expected):
+    if not is_team:
+        ask("key", "revoke", "ben")
+    old = store("The cache is Redis")
+    new = store("The cache is Valkey")
+    ask("retract", new)
+    ask("backup", "one.db")
+    ask("retract", new, "--undo")
+    ask("revise", new, "--replaces", old)
+
+    ask("restore", "one.db")
+
+    assert list_briefed() == [expected]
+
+
+@pytest.mark.parametrize("is_team", [True, False])
+@pytest.mark.parametrize("undone", [0, 1])
+def test_merge_with_a_fact_that_the_backup_has_as_retracted_leaves_one(db, is_team, undone):
+    if not is_team:
+        ask("key", "revoke", "ben")
+    repeats = [store("The main warehouse of the company is in Graz" + end) for end in ("", ".")]
+    ask("retract", repeats[undone])
+    ask("backup", "one.db")
+    ask("retract", repeats[undone], "--undo")
+    decide("merge")
+
+    ask("restore", "one.db")
+
+    assert len(list_briefed()) == 1

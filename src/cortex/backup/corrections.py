@@ -169,8 +169,10 @@ class Corrections:
         if old is None:
             is_erased = query_value(self._tx, "SELECT 1 FROM main.fact WHERE id = ?", (now.id,))
             return not (is_erased or _is_from_file(now))
-        if old.retired_at or now.recorded_at <= old.recorded_at:
+        if now.recorded_at <= old.recorded_at:
             return False  # The backup may be the newer copy.
+        if old.retired_at:
+            return True  # Its retraction was undone.
         if any(now.read_meta(name) != old.read_meta(name) for name in (team.META_KEY, captured.ORIGIN_KEY)):
             return False  # Its file has changed, and will be imported again.
         return _describe_statement(now) != _describe_statement(old) or _explain_absence(self._current, now) is not None
@@ -222,7 +224,7 @@ class Corrections:
             change = CarriedChange("keep", fact.id, f"fact {fact.id} is kept, because it corrects a fact of the backup")
         else:
             project = old.read_project(tx)
-            write = partial(facts.revise, if_revision=None)
+            write = partial(facts.add_revision, if_revision=None, may_restore=True)
             change = CarriedChange("revise", fact.id, f"fact {fact.id} keeps its latest revision")
             if self.kept[fact_id].has_ended():
                 change = CarriedChange("end", fact.id, f"fact {fact.id} stays ended")

@@ -438,7 +438,7 @@ class LaterChanges:
             if side.is_restored and not (is_private and side.is_on_hub(link)):
                 restored = read_version(side.backup, link)
                 if restored is not None or not new.has_ended() or side.is_on_hub(link):
-                    return restored is not None and restored.content == new.content
+                    return restored is not None and not restored.retired_at and restored.content == new.content
             if not new.has_ended():
                 return True
             old = new
@@ -449,9 +449,9 @@ class LaterChanges:
         return side.current, versions[-1] if versions else fact_id
 
     def _was_merged_into_newer(self, fact_id: str) -> bool:
-        """Check whether a review retracted this fact as a repeat of a fact that the restore drops."""
+        """Check whether a review retracted this fact as a repeat of a fact that the restore takes away."""
         kept = self.merges.get(fact_id, ())
-        return bool(kept) and not any(side.survives(one) for one in kept for side in (self.shared, self.private))
+        return bool(kept) and all(_is_taken_away(side, one) for one in kept for side in (self.shared, self.private))
 
     @cached_property
     def merges(self) -> dict[str, set[str]]:
@@ -559,6 +559,15 @@ class LaterChanges:
 
     def _survives(self, side: Side, fact_id: str) -> bool:
         return (side is self.shared and self._is_remote) or side.survives(fact_id) or side.is_on_hub(fact_id)
+
+
+def _is_taken_away(side: Side, fact_id: str) -> bool:
+    """Check whether the restored database lacks a fact, or lacks the undo of its retraction."""
+    if not side.survives(fact_id):
+        return True
+    old = read_version(side.backup, fact_id)
+    now = read_version(side.current, fact_id)
+    return bool(side.is_restored and old and old.retired_at and now and not now.retired_at)
 
 
 def _is_recorded(tx: Tx | None, fact_id: str) -> bool:
