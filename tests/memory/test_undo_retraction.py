@@ -9,7 +9,7 @@ from msgspec import structs
 
 from cortex import requests as ask
 from cortex import verify
-from cortex.errors import Conflict, NotFound
+from cortex.errors import Conflict, Forbidden, NotFound
 from memory_harness import Memory
 
 TEXT = "Never deploy on Fridays"
@@ -112,11 +112,25 @@ def test_forgeries_around_an_undo_are_found(memory: Memory, forgery: str) -> Non
     assert codes & {"FACT_CHANGED", "FACT_MISSING"}
 
 
-def test_untrusted_agent_cannot_bring_back_a_fact_as_vouched(memory: Memory) -> None:
+def test_untrusted_agent_cannot_undo_the_retraction_of_another(memory: Memory) -> None:
     memory.call(ask.AddAgent(name="stranger", trust="untrusted"))
     fact = memory.store(TEXT)
+    memory.call(ask.ResolveFact(id=fact.id, truth="true"))
+    memory.call(ask.RetractFact(id=fact.id))
 
-    retract_and_undo(memory, fact.id, actor="stranger")
+    with pytest.raises(Forbidden, match="not trusted"):
+        memory.call(ask.UnretractFact(id=fact.id), actor="stranger")
+
+    assert memory.call(ask.Recall()).facts == []
+
+
+def test_untrusted_agent_can_undo_its_own_retraction_but_does_not_vouch(memory: Memory) -> None:
+    memory.call(ask.AddAgent(name="stranger", trust="untrusted"))
+    fact = memory.store(TEXT)
+    retract_and_undo(memory, fact.id)
+    memory.call(ask.RetractFact(id=fact.id), actor="stranger")
+
+    memory.call(ask.UnretractFact(id=fact.id), actor="stranger")
 
     assert [fact.vouched for fact in memory.call(ask.Recall()).facts] == [False]
 

@@ -12,7 +12,7 @@ from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.errors import Conflict, Invalid, RevisionConflict
+from cortex.errors import Conflict, Forbidden, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory.changes import facts
@@ -177,8 +177,21 @@ async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
     It keeps its id, author, date, votes and pin.
     """
     copy, notes = await _prepare_copy(ctx, request, None)
+    await ctx.database.read(lambda tx: _refuse_unvouched_undo(tx, copy.id, ctx.caller.actor))
     command = FactRestored(actor=ctx.caller.actor, at=ctx.now(), fact_id=copy.id, if_revision=request.if_revision)
     return await _commit(ctx, command, notes)
+
+
+def _refuse_unvouched_undo(tx: Tx, fact_id: str, actor: str) -> None:
+    """Let an unvouched agent undo only its own retraction. The fact's earlier votes would vouch for it again."""
+    if marks.can_mark(tx, actor):
+        return
+    query = f"SELECT 1 FROM transactions AS t WHERE subject = ? AND kind = 'retract' AND NOT {facts.IS_UNDONE}"
+    if query_value(tx, f"{query} AND actor <> ? COLLATE NOCASE", (fact_id, actor)):
+        raise Forbidden(
+            f"cannot undo someone else's retraction of {shorten_id(fact_id)} as {actor!r}: that agent is not trusted",
+            "ask a trusted agent or a person to undo it",
+        )
 
 
 class MoveFact(Request[StoredFact], frozen=True, kw_only=True):
