@@ -288,6 +288,9 @@ SCRIPTS = {
     "an undone retraction does not bring back a removed pin": """
         start(sources=('notes',)); pin(); remove_file_briefly(); unpin(); retract_and_undo()
     """,
+    "a briefing quotes a corrected note only to say that its file is outdated": """
+        start(sources=('memory', 'table'), has_hub=False); revise(pick=2); start_session()
+    """,
 }
 
 

@@ -1,12 +1,16 @@
 """Actions of agents: their hooks capture rules and sessions, and they read briefings and search results."""
 
 import json
+import re
 from typing import Any
 
 from tests.model.actions.registry import action, select_current
-from tests.model.expected import Statement, write_text
-from tests.model.invariants import check_quotes
+from tests.model.expected import Statement, find_markers, write_text
+from tests.model.invariants import check_quotes, require_none
 from tests.model.world import World
+
+# The warning that a note was corrected in Cortex. It quotes the old text, so that the agent finds it in its file.
+_OUTDATED_NOTE = re.compile(r"Your own note .*? is outdated\.")
 
 
 def _write_private_aside(world: World) -> str:
@@ -68,7 +72,10 @@ def record_episodes(world: World) -> None:
 @action(weight=2)
 def start_session(world: World) -> None:
     briefing = world.run_hook("SessionStart", source="startup")
-    check_quotes(world, briefing, "the briefing")
+    check_quotes(world, _OUTDATED_NOTE.sub("", briefing), "the briefing")
+    in_notes = {marker for each in world.expected.statements if each.origin == "memory" for marker in each.in_file}
+    outdated = set(find_markers(" ".join(_OUTDATED_NOTE.findall(briefing))))
+    require_none("REVIVED as an outdated note", outdated - (in_notes - world.expected.forgotten))
     for statement in world.expected.list_current():
         # The client reads its own rule files, so the briefing omits them.
         if statement.state.is_pinned and statement.origin in {"hand", "notes", "table", "diary", "team"}:
