@@ -60,6 +60,8 @@ def test_device_keeps_its_writes_until_both_sides_are_upgraded(tmp_path: Path, f
         for command in (["sync"], ["set", hub.url, "--key", hub.key])[: first + 1]:
             with pytest.raises(CortexError, match=refusal):
                 device.run("hub", *command)
+        with pytest.raises(CortexError, match=refusal):
+            device.run("doctor")
         assert read_texts(hub) == ["before", "from the hub"]
         assert read_texts(device) == ["before", "from the device"]
 

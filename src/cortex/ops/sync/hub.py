@@ -465,7 +465,7 @@ async def _compare_with_hub(ctx: Context) -> HubStatus:
         answer = error
     if isinstance(answer, HubInfo):
         return structs.replace(await _read_status(ctx, answer.have), reachable=True)
-    reachable = not isinstance(answer, Unavailable)
+    reachable = not isinstance(answer, Unavailable) or answer.reason == "protocol_mismatch"
     return structs.replace(await _read_status(ctx), reachable=reachable, in_step=False, last_error=str(answer))
 
 
