@@ -41,7 +41,10 @@ OLD_ROWS = {
             '"unseen_erasures":{},"hides_proposals":true,"unmarked":[[["o",3,"retract","f","r"],"ana"]]}'
         ),
     ),
-    "sync_follow_up": ("follow-up SHARED", '{"peer":"p","versions":["a"],"imported":["b"]}'),
+    "sync_follow_up": (
+        "follow-up SHARED",
+        '{"peer":"p","versions":["a"],"imported":["b"],"awaited":["c"],"erased":["d"],"ended":["e"]}',
+    ),
     "node_state.is_private": ("is_private", "1"),
     "node_state.keeps_user": ("keeps_user", "1"),
     "node_state.keeps_episodes": ("keeps_episodes", "1"),
@@ -98,7 +101,7 @@ ROWS = {
             "n", AT, {"o": 4}, {"o": records.Refusal("why", ["e"], [ENTRY])}, ["a"], [ENTRY], [(ENTRY, "ana")]
         )
     },
-    records.FOLLOW_UPS: {"SHARED": records.SyncFollowUp("p", {"a"}, ["b"])},
+    records.FOLLOW_UPS: {"SHARED": records.SyncFollowUp("p", {"a"}, ["b"], ["c"], ["d"], ["e"])},
     records.PROTECTED_REVISIONS: {"SHARED": 2},
     records.CARRIED_DISMISSALS: {"DROPPED": records.CarriedDismissal("shop", AT, "2027")},
     records.DROPPED_RETRACTIONS: {"PRIVATE": AT},

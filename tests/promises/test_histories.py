@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -15,9 +15,9 @@ import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
 from cortex.integrations.hooks import save_queue
 from cortex.memory.versions import histories
-from cortex.ops.erasure import places, scrub
-from cortex.ops.sync import forgotten_imports
-from cortex.requests import ForgetFact, ListFacts
+from cortex.ops.erasure import places, scrub, stores
+from cortex.ops.sync import follow_ups, forgotten_imports
+from cortex.requests import ForgetFact, ImportFiles, ListFacts
 from cortex.settings import state_files
 
 ILL = "Orlovic is ill."
@@ -579,16 +579,47 @@ def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
     assert list_texts(memory) == ["Tips: 需要计算器时请找安娜。"]
 
 
-def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site) -> None:
+@pytest.mark.parametrize("is_partial", [False, True])
+def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site, is_partial: bool) -> None:
     memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
     with without_links():
         ids = import_office(memory, "The office opens at 8", opens_at(8), opens_at(9))
     memory.sync_hub()
+    plan_erasure = stores.plan_erasure
 
-    memory.forget(ids[2])
+    def plan_one_version(*arguments: Any) -> Any:
+        """Erase as a device may have done before its upgrade."""
+        return plan_erasure(*arguments)._replace(erased=ids[2:], shadowed=[])
+
+    with mock.patch.object(stores, "plan_erasure", plan_one_version if is_partial else plan_erasure):
+        memory.forget(ids[2])
     memory.sync_hub()
 
     assert ids[:1] == [fact.id for fact in hub.call(ListFacts(all_projects=True, every=True)).facts]
+    assert list_texts(memory) == []
+    assert find_traces(world) == []
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_the_hub_erases_versions_that_the_device_had_not_received(
+    world: World, memory: Any, hub: Site, is_interrupted: bool
+) -> None:
+    Path("notes.md").write_text(f"## Office\n\n{opens_at(8)}\n", "utf-8")
+    with closing(Site(world.root / "other")) as other:
+        other.call(ImportFiles(paths=["notes.md"], name="notes.md", project="work"))
+        memory.import_files(["notes.md"], name="notes.md", project="work")
+        [fact] = memory.list_facts(project="work")
+        memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["write"]))
+        memory.sync_hub()
+        other.join(hub).sync()
+    assert hub.column("SELECT count(DISTINCT fact_id) FROM revision WHERE content LIKE '%Orlovic%'") == [2]
+    stopped = mock.patch.object(follow_ups, "complete_follow_ups", side_effect=Unavailable("it stopped", "start it"))
+
+    with stopped if is_interrupted else nullcontext():
+        memory.forget(fact.id)
+    memory.sync_hub()
+
+    assert hub.column("SELECT content FROM revision WHERE content LIKE '%Orlovic%'") == []
     assert list_texts(memory) == []
     assert find_traces(world) == []
 

@@ -211,17 +211,22 @@ class DeviceRecord(Struct, frozen=True):
 
 
 class SyncFollowUp(Struct):
-    """The ids of the facts to check after a peer's entries. See `SliceResult`."""
+    """Fact ids to check (see `SliceResult`), to erase and to end, once the facts in `awaited` are forgotten."""
 
     peer: str
     versions: set[str] = set()
     imported: list[str] = []
+    awaited: list[str] = []
+    erased: list[str] = []
+    ended: list[str] = []
 
 
 DEVICES: Table[str, DeviceRecord] = Table(
     "device", ("key_name",), DeviceRecord, nested=("sizes", "refusals", "admitted", "skipped", "unmarked")
 )
-FOLLOW_UPS: Table[str, SyncFollowUp] = Table("sync_follow_up", ("id",), SyncFollowUp, nested=("versions", "imported"))
+FOLLOW_UPS: Table[str, SyncFollowUp] = Table(
+    "sync_follow_up", ("id",), SyncFollowUp, nested=("versions", "imported", "awaited", "erased", "ended")
+)
 
 # Privacy and sharing
 

@@ -75,10 +75,14 @@ CREATE TABLE IF NOT EXISTS main.sync_follow_up (
     id       TEXT PRIMARY KEY,
     peer     TEXT NOT NULL,
     versions TEXT NOT NULL,
-    imported TEXT NOT NULL
+    imported TEXT NOT NULL,
+    awaited  TEXT NOT NULL,
+    erased   TEXT NOT NULL,
+    ended    TEXT NOT NULL
 ) STRICT, WITHOUT ROWID;
 INSERT OR IGNORE INTO main.sync_follow_up
-SELECT substr(name, 11), json ->> 'peer', ifnull(json -> 'versions', '[]'), ifnull(json -> 'imported', '[]')
+SELECT substr(name, 11), json ->> 'peer', ifnull(json -> 'versions', '[]'), ifnull(json -> 'imported', '[]'),
+    ifnull(json -> 'awaited', '[]'), ifnull(json -> 'erased', '[]'), ifnull(json -> 'ended', '[]')
 FROM old_record WHERE name GLOB 'follow-up *';
 
 -- Sharing.

@@ -34,9 +34,9 @@ _ERASED_PERIOD = (
 )
 # Three erasures are not a `forget`: a device moves its `user` facts to its private database, a hub retracts and
 # copies a fact whose erasure an admin chose to skip, and a hub holds back a device's import.
-_IS_FORGOTTEN = (
+_WOULD_BE_FORGOTTEN = (
     "SELECT 1 FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?1"
-    f" AND f.erased_at IS NOT NULL AND p.name <> '{USER}'"
+    f" AND p.name <> '{USER}'"
     " AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = ?1 AND kind = 'retract' AND actor = 'hub')"
     f" AND NOT EXISTS (SELECT 1 FROM transactions WHERE subject = '{HELD_BACK}' || substr(?1, 9))"
 )
@@ -169,8 +169,13 @@ def mark_scrubbed(tx: Tx, fact_ids: Iterable[str], at: str) -> None:
     tx.executemany("UPDATE fact SET scrubbed_at = ? WHERE id = ?", [(at, fact_id) for fact_id in fact_ids])
 
 
+def would_be_forgotten(tx: Tx, fact_id: str) -> bool:
+    """Check whether a peer's erasure of this fact would be a `forget`."""
+    return query_value(tx, _WOULD_BE_FORGOTTEN, (fact_id,)) is not None
+
+
 def is_forgotten(tx: Tx, fact_id: str) -> bool:
-    return query_value(tx, _IS_FORGOTTEN, (fact_id,)) is not None
+    return query_value(tx, f"{_WOULD_BE_FORGOTTEN} AND f.erased_at IS NOT NULL", (fact_id,)) is not None
 
 
 def select_with_original_erasure(tx: Tx, fact_ids: Iterable[str]) -> list[str]:

@@ -39,8 +39,7 @@ async def erase_move_sources(ctx: Context, fact_ids: Sequence[str]) -> list[str]
     """
     marking = commands.MoveSourcesMarked(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(fact_ids))
     await ctx.journal.commit(marking)
-    await commands.prepare(ctx, fact_ids)
-    await commands.erase_singly(ctx, fact_ids)
+    await remove_versions(ctx, fact_ids, ())
     outcome = await scrub_erased(ctx)
     await places.tell_peers(ctx, outcome)
     if outcome.hub_refusal is not None:
@@ -54,6 +53,14 @@ async def remove_synced_quotes(ctx: Context) -> None:
     links = await private.database.read(captured.list_shared_lessons)
     forgotten = await ctx.database.read(lambda tx: [link for link in links if is_forgotten(tx, link.shared_id)])
     await places.apply(Erasure(Stores(ctx.settings, LocalStore(ctx), LocalStore(private)), forgotten_lessons=forgotten))
+
+
+async def remove_versions(ctx: Context, erased: Sequence[str], ended: Sequence[str]) -> int:
+    """Erase some versions of a forgotten statement and end others. Return the number erased."""
+    await commands.end_versions(ctx, ended)
+    if erased:
+        await commands.prepare(ctx, erased)
+    return len(await commands.erase_singly(ctx, erased))
 
 
 async def complete_removals(ctx: Context, fact_ids: Collection[str]) -> int:

@@ -165,6 +165,9 @@ class ExchangeSide:
         self.refuse(invalid)
         versions: set[str] = set()
         valid = [checked.sent for checked in rest]
+        if self._follows_up:
+            for part in valid:
+                await follow_ups.record_unlinked(ctx, self._peer, part)
         watched = await ctx.database.read(partial(late_writes.watch_names, settings=ctx.settings, ranges=valid))
         while rest:
             taken = await ctx.database.write(partial(self._take_slice, ranges=rest, at=ctx.now()))
