@@ -139,6 +139,51 @@ def test_retraction_is_repeated_unless_it_was_undone(home: Path, is_undone: bool
     assert list_texts() == [GRAZ] * is_undone
 
 
+@pytest.mark.parametrize("place", [(), PRIVATE])
+def test_undoing_a_restore_keeps_an_undone_retraction(home: Path, place: tuple[str, ...]) -> None:
+    fact = store(GRAZ, *place)
+    ask("retract", fact)
+    ask("backup", "b")
+    ask("retract", fact, "--undo")
+    ask("restore", "b")
+    assert list_texts() == []
+
+    (replaced,) = home.glob("cortex.db.private.before-*.bak" if place else "cortex.db.before-*.bak")
+    ask("restore", str(replaced))
+
+    assert list_texts() == [GRAZ]
+
+
+@pytest.mark.parametrize("place", [(), PRIVATE])
+@pytest.mark.parametrize(
+    ("steps", "is_back"),
+    [
+        ("retracted undone", True),
+        ("retracted stored undone", True),
+        ("retracted stored stored undone", True),
+        ("revise retracted undone", True),
+        ("retract undone", False),
+        ("stored retract undone", False),
+        ("retract retracted undone", False),
+        ("retract retracted retracted stored undone", False),
+    ],
+)
+def test_retraction_is_repeated_unless_the_backup_undid_it(place: tuple[str, ...], steps: str, is_back: bool) -> None:
+    """Each step changes the fact, or restores the backup of that name."""
+    fact = store(GRAZ, *place)
+    ask("backup", "stored")
+    ask("retract", fact)
+    ask("backup", "retracted")
+    ask("retract", fact, "--undo")
+    ask("backup", "undone")
+    changes = {"retract": ("retract", fact), "revise": ("revise", fact, LINZ)}
+
+    for step in steps.split():
+        ask(*changes.get(step, ("restore", step)))
+
+    assert list_texts() == [GRAZ] * is_back
+
+
 def test_part_that_the_backup_lacks_is_untouched(home: Path) -> None:
     store(GRAZ)
     ask("backup", "b")

@@ -15,7 +15,7 @@ from cortex.app import get_default_actor
 from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
-from cortex.backup.sides import Side, read_version, select_ids
+from cortex.backup.sides import Side, map_retraction_times, read_version, select_ids
 from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event, rotate_admin_key
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
@@ -43,6 +43,7 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import (
+    CARRIED_DISMISSALS,
     DROPPED_RETRACTIONS,
     FACT_ORIGINS,
     HUB_INFO,
@@ -52,6 +53,7 @@ from cortex.memory.state_records import (
     UNDONE_REPLACEMENTS,
     UNDONE_SHARES,
     UNSYNCED_RESTORE,
+    CarriedDismissal,
     carry_records,
 )
 from cortex.memory.versions import dismissals, histories, replacements
@@ -118,6 +120,7 @@ class CarryOver:
         self._moved: dict[str, list[Fact]] = {}
         self._erasures: list[str] = []
         self._removals: list[Removal] = []
+        self._retraction_times: dict[str, str] = {}
         self._halves: list[str] = []
         self._corrections: Corrections | None = None
         self._dismissed: list[str] = []
@@ -147,7 +150,9 @@ class CarryOver:
         """Choose the changes to facts. Call this for both databases before `apply` changes either."""
         self._erasures = self._later.list_erasures(self._side)
         erased = set(self._erasures)
-        self._removals = [one for one in self._later.list_removals(self._side) if one.fact_id not in erased]
+        self._retraction_times = self._side.retraction_times
+        removals = self._skip_undone(self._later.list_removals(self._side))
+        self._removals = [removal for removal in removals if removal.fact_id not in erased]
         self._decide_corrections()
         self._halves = self._later.list_other_halves(self._side, self._removals)
         self._dismissed = self._side.list_dismissed_entries()
@@ -164,6 +169,10 @@ class CarryOver:
                 f" was lost with {self._settings.db}; restore again without --only to get the backup's facts back"
             )
 
+    def _skip_undone(self, removals: list[Removal]) -> list[Removal]:
+        undone = self._side.undone_in_backup
+        return [removal for removal in removals if removal.until is not None or removal.fact_id not in undone]
+
     def _decide_corrections(self) -> None:
         side = self._side
         if side is self._later.private or not side.is_for_team or side.is_gone or side.lost & {"revision", "project"}:
@@ -174,7 +183,7 @@ class CarryOver:
         removed = {*self._erasures, *(removal.fact_id for removal in self._removals)}
         self._corrections = Corrections(self._settings, self._later, removed)
         self._removals = [removal for removal in self._removals if removal.fact_id not in self._corrections.kept]
-        self._removals += self._corrections.retractions
+        self._removals += self._skip_undone(self._corrections.retractions)
         self._later.keep_shared(self._corrections.kept)
 
     def apply(self, *, has_hub: bool, restore_forgotten: bool) -> None:
@@ -264,6 +273,7 @@ class CarryOver:
         if side.current is None:
             return
         dismissals.carry_dismissals(side.current, tx, self._former_projects, now)
+        self._keep_retraction_times(tx, now)
         for fact_id, origin in FACT_ORIGINS.read_all(side.current).items():
             if FACT_ORIGINS.read(tx, fact_id) is None:
                 FACT_ORIGINS.write(tx, fact_id, structs.replace(origin, run=""))
@@ -274,6 +284,14 @@ class CarryOver:
         for turn_id, turn in READ_TURNS.read_all(side.current).items():
             if turn.state == "undone":
                 READ_TURNS.write(tx, turn_id, turn)
+
+    def _keep_retraction_times(self, tx: Tx, now: str) -> None:
+        """Record when each retraction was decided. The next restore compares that time with its backup's undos."""
+        for fact_id, recorded in map_retraction_times(tx).items():
+            decided = self._retraction_times.get(fact_id, recorded)
+            version = read_version(tx, fact_id)
+            if decided != recorded and version is not None:
+                CARRIED_DISMISSALS.write(tx, fact_id, CarriedDismissal(version.read_project(tx), decided, now))
 
     def _repeat_renames(self, tx: Tx) -> None:
         """Repeat renames, but not a merge of two projects, which only a restore can undo."""

@@ -18,7 +18,7 @@ from cortex.memory.facts import file_parts, marks, team
 from cortex.memory.gate.audience import FIRST_KEY, IS_COPY
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.sessions import captured, kept_sessions, turns
-from cortex.memory.state_records import DROPPED_RETRACTIONS, HUB_INFO
+from cortex.memory.state_records import CARRIED_DISMISSALS, DROPPED_RETRACTIONS, HUB_INFO
 from cortex.memory.versions import histories, moves, slots
 from cortex.ops.node_state import hub_state
 from cortex.ops.node_state.api_key_records import VALID
@@ -38,6 +38,15 @@ _MOVED_PROJECTS = (
 )
 _OTHER_USERS = f"SELECT 1 FROM main.api_key WHERE name <> ? AND {VALID} UNION ALL SELECT 1 FROM main.person"
 _RETRACTIONS = f"SELECT t.subject, t.ts, t.log, t.idx FROM transactions AS t WHERE kind = 'retract' AND NOT {IS_UNDONE}"
+# Either table may be damaged.
+_RETRACTION_TIMES = (
+    f"SELECT subject, ts FROM ({_RETRACTIONS}) UNION ALL SELECT fact_id, max(retired_at) FROM revision"
+    " GROUP BY fact_id HAVING count(retired_at) = count(*) ORDER BY 2"
+)
+_UNDOS_ONLY_IN_BACKUP = (
+    "SELECT subject, ts FROM main.transactions AS u WHERE kind = 'restore'"
+    " AND NOT EXISTS (SELECT 1 FROM replaced.transactions WHERE subject = u.subject AND rev = u.rev)"
+)
 _RETRACTED_BY_PERSON = (
     f"SELECT 1 FROM ({_RETRACTIONS}) AS r WHERE r.subject = ?"
     f" AND NOT coalesce(({file_parts.build_is_import_sql('r.log', 'r.idx')}), 0)"
@@ -227,7 +236,7 @@ class Side:
         # A subscription's copy follows its publisher, and stops if it has a fact from anywhere else.
         copied = set(select_ids(self.current, f"SELECT r.fact_id FROM revision AS r WHERE {IS_COPY}"))
         entries = (fact_id for fact_id in (*newer, *self._list_changed_notes()) if fact_id not in copied)
-        return list(filter(self.is_dismissed, entries))
+        return [fact_id for fact_id in entries if self.is_dismissed(fact_id) and fact_id not in self.undone_in_backup]
 
     @cached_property
     def rewritten_episodes(self) -> dict[str, Version]:
@@ -279,6 +288,21 @@ class Side:
         return set(erased)
 
     @cached_property
+    def retraction_times(self) -> dict[str, str]:
+        """When each fact that is retracted in either copy was last retracted. Read this before the backup changes."""
+        saved = map_retraction_times(self.backup)
+        current = map_retraction_times(self.current)
+        return saved | {fact_id: max(at, saved.get(fact_id, at)) for fact_id, at in current.items()}
+
+    @cached_property
+    def undone_in_backup(self) -> set[str]:
+        """The facts whose last retraction the backup has undone. It is then the newer copy."""
+        if not self.is_restored or self.backup is None or self.current is None:
+            return set()
+        undos: Any = self.backup.execute(_UNDOS_ONLY_IN_BACKUP).fetchall()
+        return {fact_id for fact_id, at in undos if self.retraction_times.get(fact_id, at) < at}
+
+    @cached_property
     def retracted_in_ledger(self) -> set[str]:
         """The facts with a retraction that was neither undone nor part of a move."""
         if self.current is None:
@@ -291,7 +315,7 @@ class Side:
         )
         undone = [(marks.read_fact_id(digest), at) for digest, at in rows]
         remaining = set(retracted).difference(one for one, at in undone if at >= retracted.get(one, at))
-        return {one for one in remaining if not _was_continued_by_person(self.current, one)}
+        return {one for one in remaining - self.undone_in_backup if not _was_continued_by_person(self.current, one)}
 
     def was_retracted_since(self, fact_id: str) -> bool:
         """Check whether a person retracted a fact after the backup. It may have been erased since."""
@@ -345,6 +369,18 @@ def _was_continued_by_person(tx: Tx, fact_id: str) -> bool:
     query = "SELECT log, idx FROM transactions WHERE subject = ? AND kind = 'fact'"
     entries: list[Any] = [row for later in histories.list_later(tx, fact_id) for row in tx.execute(query, (later,))]
     return any(not file_parts.is_import_entry(tx, *entry) for entry in entries)
+
+
+def map_retraction_times(tx: Tx | None) -> dict[str, str]:
+    """Map the retracted facts to the time of that decision. A restore may have repeated it later, or dropped it."""
+    if tx is None:
+        return {}
+    rows: Any = tx.execute(_RETRACTION_TIMES)
+    retracted = dict(rows)
+    for fact_id, carried in CARRIED_DISMISSALS.read_all(tx).items():
+        if fact_id in retracted and retracted[fact_id] <= carried.restored_at:
+            retracted[fact_id] = carried.at
+    return retracted
 
 
 def read_version(tx: Tx | None, fact_id: str) -> Version | None:
