@@ -1427,7 +1427,8 @@ def _check_proof(document: dict[str, Any], options: _Options, report: Report) ->
     report.fail("PROOF", idx, "the proof does not lead from the leaf to the checkpoint's root", unless=matches)
     entry = json.loads(line.decode()) if leaf else {}
     # Use the field names of a ballot, so that the proof of a vote can be matched with the proof of its fact.
-    joins = {"fact": "subject", "fact_digest": "digest", "author": "actor"}.items()
+    role = "restored_by" if entry.get("kind") == "restore" else "author"
+    joins = {"fact": "subject", "fact_digest": "digest", role: "actor"}.items()
     is_revision = entry.get("kind") in ("fact", "revise", "restore")
     fields = {name: entry[member] for name, member in joins} if is_revision else {}
     with_text = ""

@@ -280,6 +280,23 @@ def test_revise_opens_the_editor(added: str | None, code: int, text: str, monkey
     assert list_texts() == [text]
 
 
+def test_undo_does_not_pass_for_authorship(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_AGENT", "ana")
+    fact_id = store("Refunds")
+    monkeypatch.setenv("CORTEX_AGENT", "ben")
+    say(f"retract {fact_id}")
+    undone_at = ask(f"retract {fact_id} --undo")["recorded_at"]
+    say(f"ledger prove {fact_id} --output proof.json")
+    Path("checkpoint.txt").write_text(ask("ledger checkpoint")["note"])
+
+    shown = " ".join(say(f"show {fact_id}").split())
+    verified = say("ledger verify-external proof.json --checkpoint checkpoint.txt")
+
+    assert f"author ana restored {undone_at} by ben" in shown
+    assert 'restored_by: "ben"' in verified
+    assert "author" not in verified
+
+
 @private_too
 @pytest.mark.parametrize("forgotten", [0, 1])
 def test_any_id_erases_a_restored_and_moved_fact(

@@ -471,6 +471,13 @@ def _format_period(start: str, end: str | None, screen: Screen, chars: int | Non
     return " to ".join(_format_time(time, screen)[:chars] for time in (start, end) if time)
 
 
+def _list_authors(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
+    at = _format_time(fact.recorded_at, screen)
+    if fact.entry.restored_by is None:
+        return [("recorded", f"{at} by {fact.actor}")]
+    return [("author", fact.actor), ("restored", f"{at} by {fact.entry.restored_by}")]
+
+
 def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
     meta = strip_links(strip_records(fact.meta))
     if meta and fact.quote:
@@ -484,7 +491,7 @@ def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
         *((("meta", json.dumps(meta, ensure_ascii=False)),) if meta is not None else ()),
         ("valid from", validity),
         *((("repeated", _format_time(fact.repeated_at, screen)),) if fact.repeated_at is not None else ()),
-        ("recorded", f"{_format_time(fact.recorded_at, screen)} by {fact.actor}"),
+        *_list_authors(fact, screen),
         *((("origin", fact.origin.describe()),) if fact.origin is not None else ()),
         *((("proven by", fact.origin.key),) if fact.origin is not None and fact.origin.key else ()),
         *((("person", fact.person),) if fact.person is not None else ()),

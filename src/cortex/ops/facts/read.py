@@ -70,6 +70,7 @@ class Entry(Result, frozen=True, kw_only=True):
     meta: Annotated[
         dict[str, Any] | None, Meta(description="A copy of the fact's `meta`, if the fact has anchors.")
     ] = None
+    restored_by: Annotated[str | None, Meta(description="If the entry undoes a retraction: who undid it.")] = None
 
 
 class FactView(Fact, frozen=True, kw_only=True):
@@ -225,14 +226,14 @@ _VOTED_DIGEST = f"SELECT {select_tally('v.digest')} FROM revision AS r WHERE r.f
 
 def _read_entry(tx: Tx, fact: Fact) -> Entry:
     row = tx.execute(
-        "SELECT l.origin, r.idx, lower(hex(t.digest)), lower(hex(r.salt)) FROM revision AS r"
-        " JOIN ledger_log AS l ON l.id = r.log LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
-        " WHERE r.fact_id = ? AND r.number = ?",
+        "SELECT l.origin, r.idx, lower(hex(t.digest)), lower(hex(r.salt)), iif(t.kind = 'restore', t.actor, NULL)"
+        " FROM revision AS r JOIN ledger_log AS l ON l.id = r.log"
+        " LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx WHERE r.fact_id = ? AND r.number = ?",
         (fact.id, fact.revision),
     ).fetchone()
     assert row is not None
     meta = fact.meta if stored.read_records(fact.meta) else None
-    return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3], meta=meta)
+    return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3], meta=meta, restored_by=row[4])
 
 
 class FactHistory(Result, frozen=True, kw_only=True):
