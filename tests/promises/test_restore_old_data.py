@@ -74,7 +74,7 @@ def test_undo_that_stored_a_copy_stays_one_history(
     home = set_up_machine(tmp_path, monkeypatch)
     ids = subprocess.check_output([sys.executable, "-c", OLD_UNDO], env=os.environ | variables, text=True).split()
 
-    ask("retract", ids[0], "--undo", code=1)
+    assert f"already back as {ids[1][-8:]}" in str(ask("retract", ids[0], "--undo", code=1))
     ask("retract", ids[0])
     assert ask("retract", ids[0], "--undo")["id"] == ids[1]
     assert list_texts() == ["Orlo is ill"]

@@ -45,7 +45,8 @@ class FactRestored(Command[StoredFact], frozen=True, kw_only=True, tag="fact_res
 
     def apply(self, tx: Tx, log: LogAppender) -> StoredFact:
         old = _read_unmoved(tx, self.fact_id, self.if_revision)
-        if old.retired_at is None or _was_restored_as_copy(tx, old):
+        _refuse_second_copy(tx, old)
+        if old.retired_at is None:
             raise Conflict(
                 f"nothing to undo: fact {shorten_id(old.id)} is not retracted",
                 "`cortex list --retracted` lists those that are; to undo an edit or a replacement, run "
@@ -107,11 +108,15 @@ def copy_revision(fact: Fact, salt: bytes) -> RevisionContent:
     return RevisionContent(id=fact.id, project=fact.project, salt=salt, dated=True, **fields.as_stored(fact))
 
 
-def _was_restored_as_copy(tx: Tx, fact: Fact) -> bool:
+def _refuse_second_copy(tx: Tx, fact: Fact) -> None:
     """Check for the undo of an earlier release. Its copy has the same start, unlike a later edit of a file."""
     query = "SELECT 1 FROM revision WHERE fact_id = ? AND number = 1 AND valid_from = ? AND content = ?"
     later_ids = histories.list_later(tx, fact.id)
-    return any(query_value(tx, query, (later, fact.valid_from, fact.content)) for later in later_ids)
+    if fact.retired_at and any(query_value(tx, query, (later, fact.valid_from, fact.content)) for later in later_ids):
+        latest = shorten_id(histories.list_versions(tx, fact.id)[-1])
+        raise Conflict(
+            f"nothing to undo: fact {shorten_id(fact.id)} is already back as {latest}", f"run `cortex show {latest}`"
+        )
 
 
 def _check_movable(tx: Tx, fact: Fact, project: str, now: str) -> None:
@@ -177,6 +182,14 @@ async def unretract(ctx: Context, request: UnretractFact) -> StoredFact:
     It keeps its id, author, date, votes and pin.
     """
     copy, notes = await _prepare_copy(ctx, request, None)
+    named_id = await resolve_id(ctx, request.id)
+
+    def check_named(tx: Tx) -> None:
+        if query_value(tx, histories.IS_KEPT, (copy.id,)):
+            _refuse_second_copy(tx, lookup.get_current(tx, named_id))
+
+    if named_id != copy.id:
+        await ctx.database.read(check_named)
     await ctx.database.read(lambda tx: _refuse_unvouched_undo(tx, copy.id, ctx.caller.actor))
     command = FactRestored(actor=ctx.caller.actor, at=ctx.now(), fact_id=copy.id, if_revision=request.if_revision)
     return await _commit(ctx, command, notes)
