@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import drive, run
 
+from cortex.errors import NotFound
 from cortex.integrations import config_paths, find_installed
 
 
@@ -49,8 +50,8 @@ def test_older_installation_gets_a_hint_about_the_prompt_hook(home: Path) -> Non
     _, hooks = find_installed.find_installed(home / ".cortex", config_paths.read_machine_paths())[-1]
     run(["install", "--client", "claude-code", "--json"])
 
-    assert isinstance(hooks, find_installed.TestableCommand)
-    assert "`cortex install --client claude-code --hooks --no-keep`" in hooks.note
+    assert isinstance(hooks, NotFound)
+    assert "`cortex install --client claude-code --hooks --no-keep`" in hooks.hint
     assert "UserPromptSubmit" in file.read_text()
 
 

@@ -745,6 +745,10 @@ def test_clones_come_to_rest_although_only_one_allows_a_secret_link(company: Com
     assert "outdated" not in read(ben)
 
 
+class EarlierImportCounts(import_counts.ImportCounts, frozen=True, kw_only=True):
+    accepts_published: bool = True
+
+
 def run_earlier(mate: Teammate, *words: str) -> None:
     return_to_schema_19(mate.home / ".cortex")
     with mate.at_work():
@@ -756,7 +760,9 @@ def run_earlier(mate: Teammate, *words: str) -> None:
 def test_documents_that_the_last_release_follows_need_no_new_import(
     company: Company, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("cortex.server.rest.app.check_protocol", lambda _: None)  # lets that release write the data
+    # The server responds as one of that release did, so that it stores the same data.
+    monkeypatch.setattr("cortex.server.rest.app.check_protocol", lambda _: None)
+    monkeypatch.setattr(import_counts, "ImportCounts", EarlierImportCounts)
     ana = company.join("ana")
     readme = "# Shop\n\nIt sells hats.\n\n## Decisions\n\nPrices are in {}.\n"
     write(ana, readme.format("euros"), "README.md")
