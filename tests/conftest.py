@@ -2,6 +2,7 @@
 
 import gc
 import os
+import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Generator, Iterator
@@ -55,7 +56,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Use a temporary home, so that no test reads or changes the developer's files and settings."""
     home = str(tmp_path_factory.mktemp("home"))
     with pytest.MonkeyPatch.context() as patch:
@@ -66,7 +67,13 @@ def _home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         patch.setenv("CORTEX_RESIDENT", "off")  # otherwise each test's home would start a resident process
         patch.setenv("HOME", home)
         patch.setenv("USERPROFILE", home)
-        yield
+        yield Path(home)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _empty_home(_home: Path) -> None:
+    """Remove what other files' tests stored in that home. A private database there changes what a client may do."""
+    shutil.rmtree(_home / ".cortex", ignore_errors=True)
 
 
 @pytest.fixture(scope="session")
@@ -142,10 +149,10 @@ def libsodium(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 1,600 KiB. The test is skipped if mounting is not permitted."""
+    """A file system of 1,900 KiB. The test is skipped if mounting is not permitted."""
     folder = tmp_path / "small"
     folder.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", "size=1600k", "tmpfs", str(folder)]
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1900k", "tmpfs", str(folder)]
     try:
         subprocess.run(mount, check=True, capture_output=True)
     except OSError, subprocess.CalledProcessError:

@@ -103,5 +103,5 @@ def test_earlier_install_is_offered_the_shell_hook_and_gets_it() -> None:
     cortex("install --client claude-code --hooks --no-keep")
 
     assert group["matcher"] == "Bash|PowerShell"
-    assert "before shell commands" in " ".join(report.decode().split())
+    assert "the Cortex hook is missing for PreToolUse" in " ".join(report.decode().split())
     assert json.loads(file.read_text())["hooks"]["PreToolUse"] == [group]
