@@ -20,8 +20,8 @@ from cortex.checking.session_errors import SessionErrors, find_recurring_errors
 from cortex.cli.output.session_errors import render_session_errors
 from cortex.cli.terminal import Screen
 from cortex.client.learning import open_target
-from cortex.importers.transcripts.reading import SessionReader, list_files
-from cortex.ingest.sessions.keeping import keep_session
+from cortex.sessions.keeping import keep_session
+from cortex.sessions.transcripts.reading import SessionReader, list_files
 from cortex.settings import unkept
 
 COMMAND = "./app db:migrate"

@@ -11,9 +11,9 @@ from unittest import mock
 
 import cortex
 import forked
-from cortex.importers.transcripts import session_log
 from cortex.integrations.hooks import background, command, error_log, gone_names
 from cortex.memory.model import Fact
+from cortex.sessions.transcripts import session_log
 from cortex.settings import load
 from cortex.settings.connections import Connection, update_connections
 from hook_timeouts import PATIENT_CORTEX

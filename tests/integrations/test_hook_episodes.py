@@ -12,8 +12,8 @@ import pytest
 from homes import Home, read_session_log
 
 from cortex.base import token_count
-from cortex.importers.transcripts import session_log
-from cortex.integrations.hooks import session_summary
+from cortex.sessions import session_summary
+from cortex.sessions.transcripts import session_log
 
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"
 ANSWER = "They count now: the parser took them for comments."

@@ -10,9 +10,9 @@ import pytest
 from homes import Home, read_session_log
 
 import cortex
-from cortex.importers.transcripts.outcomes import extract_prose, find_lessons
-from cortex.integrations.hooks import session_summary
 from cortex.memory.sessions.kept_sessions import remove_sentences
+from cortex.sessions import session_summary
+from cortex.sessions.transcripts.outcomes import extract_prose, find_lessons
 from nodes import Node
 
 CAUSE = "The root cause was a stale lock file in the cache folder."
@@ -289,7 +289,7 @@ def test_lesson_forgotten_under_an_earlier_release_stays_forgotten(
 ) -> None:
     lines = turn("Why does the build hang?", answer, "Edit")
     with monkeypatch.context() as earlier:
-        earlier.setattr("cortex.importers.transcripts.outcomes.split_sentences", re.compile(r"(?<=[.!?]) |\n").split)
+        earlier.setattr("cortex.sessions.transcripts.outcomes.split_sentences", re.compile(r"(?<=[.!?]) |\n").split)
         home.end_session(*lines)
     (lesson,) = home.private_facts()
     with home.open() as memory:

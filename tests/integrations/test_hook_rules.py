@@ -9,8 +9,8 @@ import pytest
 from homes import Home
 from tests.integrations.test_hook_lessons import turn
 
-from cortex.importers.transcripts import cues, rules
 from cortex.integrations.hooks import prompt_rules, save_queue
+from cortex.sessions.transcripts import cues, rules
 
 RULE = "From now on, use pnpm instead of npm."
 TOKEN = "ghp_" + "aB3dE5gH7jK9" * 3

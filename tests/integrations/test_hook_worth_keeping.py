@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 from homes import Home, read_session_log
 
-from cortex.importers.transcripts import private_text, session_log
-from cortex.integrations.hooks import session_summary
+from cortex.importers import private_text
+from cortex.sessions import session_summary
+from cortex.sessions.transcripts import session_log
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 

@@ -6,7 +6,7 @@ import pytest
 from agent_sessions import AgentSession
 from homes import read_session_log
 
-from cortex.importers.transcripts.endings import ENDING_BYTES, read_ending
+from cortex.sessions.transcripts.endings import ENDING_BYTES, read_ending
 
 TASK = "Stream the ledger export"
 LIMIT = "No quota is left today"

@@ -8,21 +8,21 @@ from typing import NamedTuple
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
+from cortex.base.sensitive.secret_text import SessionSecrets, remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
 from cortex.checking.failed_commands import ShellRun, find_failed_step, is_setup_error, reduce_step
 from cortex.checking.rule_lines import RuleCommand, find_rule, read_rule_commands
 from cortex.errors import CortexError
-from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.importers.transcripts.model import ParsedSession, TurnStep
-from cortex.importers.transcripts.screen import SessionScreen
-from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive, shorten
-from cortex.ingest.sessions import keeping
 from cortex.learning.known_facts import read_secrets
 from cortex.learning.planning import DEFAULT_DAYS
 from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import find_transcripts, is_turned_off
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.user_turns import read_session
+from cortex.sessions import keeping
+from cortex.sessions.transcripts.lines import READ_ERRORS
+from cortex.sessions.transcripts.model import ParsedSession, TurnStep
+from cortex.sessions.transcripts.screen import SessionScreen
 
 ERROR_SESSIONS_MIN = 3
 # An exit code must confirm the error in this many of them.

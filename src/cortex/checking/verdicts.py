@@ -7,11 +7,11 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from cortex.base.quoting import abridge, flatten
+from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.checking.searching import Search
 from cortex.checking.selection import DueFact
 from cortex.checking.source import QUOTE_CHARS_MAX, BranchFiles
 from cortex.errors import Invalid
-from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
 from cortex.learning.replies import convert_item, parse_reply, report_rejection
 from cortex.memory.checks.check_results import CheckResult, CheckVerdict, Evidence, fit_reason
 from cortex.memory.recall import ranks

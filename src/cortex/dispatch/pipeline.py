@@ -62,7 +62,7 @@ def hand_over[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[
     # `recall continue` also reports that there are no sessions.
     if recall.query != "continue" and not os.access(recent_sessions.locate_list(call.backend.settings.home), os.F_OK):
         return call.proceed(request)
-    from cortex.ingest.sessions import steps
+    from cortex.sessions import steps
 
     return cast("Awaitable[R]", steps.add_unfinished_work(call, recall))
 

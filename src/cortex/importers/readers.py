@@ -35,7 +35,7 @@ _READERS = {
     "chatgpt": "cortex.importers.chats.chatgpt:read",
     "claude": "cortex.importers.chats.claude:read",
     "slack": "cortex.importers.chats.slack:read",
-    **dict.fromkeys(AGENT_SESSION_FORMATS, "cortex.importers.chats.agent_sessions:read"),
+    **dict.fromkeys(AGENT_SESSION_FORMATS, "cortex.sessions.importing:read"),
     "mcp-memory": "cortex.importers.memories.mcp_memory:read",
     "mem0": "cortex.importers.memories.mem0:read",
     "openmemory": "cortex.importers.memories.openmemory:read",

@@ -12,12 +12,11 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex.base.sensitive import private_tags
-from cortex.importers import discovery
+from cortex.importers import discovery, private_text
 from cortex.importers.discovery import Discovered, GitFiles
 from cortex.importers.following import checkouts
 from cortex.importers.sources import ignore_rules
 from cortex.importers.sources.folders import SkippedFile
-from cortex.importers.transcripts import private_text
 from cortex.settings.document_naming import NamingContext
 from cortex.settings.project_detection import USER, find_repository_root, resolve_path
 

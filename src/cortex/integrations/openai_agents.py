@@ -9,9 +9,9 @@ from typing import Any, cast
 from msgspec import Struct, ValidationError, convert, structs, to_builtins
 
 from cortex.base import limits
+from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.integrations.frameworks import secret_values
 from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, logger, make_contention_error
 from cortex.integrations.frameworks.extras import require_extra

@@ -13,9 +13,6 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress, ignore_progress
 from cortex.client.opening import open_routed_app
 from cortex.errors import CortexError, Unavailable
-from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.ingest.sessions import keeping, spoken
 from cortex.integrations import clients
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.memory.activity.keeping import is_recording
@@ -24,6 +21,9 @@ from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import embed_turns
+from cortex.sessions import keeping, spoken
+from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.settings import Settings, off_switch, unkept
 from cortex.settings.project_detection import find_user_home
 

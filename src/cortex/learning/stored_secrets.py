@@ -3,8 +3,8 @@
 from typing import Any
 
 from cortex.base.sensitive import credentials
+from cortex.base.sensitive.secret_text import is_distinctive
 from cortex.db.connect import Tx
-from cortex.importers.transcripts.secret_text import is_distinctive
 from cortex.memory.sessions import kept_sessions
 
 # Row ids are reused after `forget`. If the last revision that was read is gone, the scan starts again.

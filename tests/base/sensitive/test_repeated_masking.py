@@ -7,7 +7,7 @@ import pytest
 import cortex
 from cortex.base.sensitive import credentials, match
 from cortex.base.sensitive.match import Match, redact
-from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
+from cortex.base.sensitive.secret_text import SessionSecrets, remove_sensitive
 from cortex.integrations.frameworks.secret_values import replace_secrets
 
 LOGIN = 'curl -d "user=kim&password=tulip" localhost\n'

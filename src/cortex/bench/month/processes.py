@@ -30,7 +30,7 @@ _PRELOADED_MODULES = (
     "cortex.dispatch.catalog",
 )
 _PRELOADED_PACKAGES = (
-    "cortex.importers.transcripts",
+    "cortex.sessions.transcripts",
     "cortex.integrations",
     "cortex.mcp",
     "cortex.memory",

@@ -11,6 +11,7 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import times
 from cortex.base.progress import Progress
+from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.base.system import files
 from cortex.base.system.git_program import find_git
 from cortex.bench import figures, input_fields, machine
@@ -23,8 +24,7 @@ from cortex.bench.sessions.timeline import Timeline, move_transcript
 from cortex.bench.steps import Options, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
-from cortex.importers.transcripts.private_text import PrivateWords, split_private
-from cortex.importers.transcripts.secret_text import remove_sensitive
+from cortex.importers.private_text import PrivateWords, split_private
 
 BENCH_REPLAY_SECONDS = 12 * 3_600
 

@@ -22,8 +22,6 @@ from cortex.cli.status import list_connection_faults
 from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
 from cortex.errors import CortexError
-from cortex.importers.transcripts import reading
-from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import clients, config_paths, find_installed, launcher, self_test
 from cortex.integrations.find_installed import Found, InstalledEntry, TestableCommand
@@ -42,6 +40,8 @@ from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_NOTE
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.retrieval.embed import choose
+from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.settings import Settings, get_default_project, off_switch, project_detection
 from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent

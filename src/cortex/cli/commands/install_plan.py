@@ -9,7 +9,6 @@ from cortex import settings
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli.commands.install_results import PlanItem
 from cortex.errors import CortexError, Invalid
-from cortex.importers.transcripts.clients import ADAPTERS
 from cortex.integrations import (
     clients,
     config_paths,
@@ -33,6 +32,7 @@ from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
+from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.settings import Settings, known_folders
 from cortex.settings.connections import Connection, list_connections
 

@@ -10,8 +10,8 @@ from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_item, sanitize_label
+from cortex.importers.json_fields import get_object, join_text, list_objects
 from cortex.importers.records import json_records
-from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 # ChatGPT wraps citations and names in private-use characters. Only its own web page renders them.
 _NAME = re.compile('\ue200entity\ue202\\["[^"\ue200]*", ?"([^"\ue200]*)"[^\ue200\ue201]*\ue201')

@@ -10,8 +10,8 @@ from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Passage, ReadOptions, Skip, check_text_item
+from cortex.importers.json_fields import get_object, join_text, list_objects
 from cortex.importers.records import json_records
-from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 _PIECE_CHARS = 2_000
 

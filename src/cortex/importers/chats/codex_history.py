@@ -4,11 +4,11 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from cortex.importers import private_text
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Skip
-from cortex.importers.transcripts import private_text
 
 
 def is_history_line(line: Mapping[str, Any]) -> bool:

@@ -17,9 +17,9 @@ from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
+from cortex.importers.json_fields import join_text, list_objects
 from cortex.importers.records import json_keys, json_records
 from cortex.importers.records.json_records import Record
-from cortex.importers.transcripts.fields import join_text, list_objects
 
 _TURN = re.compile(
     r"(?:\[(?P<time>[^\]]{1,64})\] ?)?"

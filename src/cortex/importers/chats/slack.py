@@ -17,9 +17,9 @@ from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Notice, ReadOptions, Skip, SkippedEntry
+from cortex.importers.json_fields import get_object, join_text, list_objects
 from cortex.importers.records import json_records, record_items
 from cortex.importers.records.json_records import Record
-from cortex.importers.transcripts.fields import get_object, join_text, list_objects
 
 # A day's messages are held in memory, to sort them into threads.
 IMPORT_SLACK_DAY_BYTES_MAX = 64 << 20

@@ -8,12 +8,12 @@ from msgspec import Struct
 
 from cortex.base import fences, ids
 from cortex.base.quoting import abridge
+from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.base.system import files
 from cortex.errors import TooLarge
 from cortex.importers import decoding
 from cortex.importers.notes import front_matter
-from cortex.importers.transcripts.private_text import list_words
-from cortex.importers.transcripts.secret_text import remove_sensitive
+from cortex.importers.private_text import list_words
 
 MEMORY_FILE_BYTES_MAX = 1 << 20
 NOTE_CHARS_MAX = 2_000

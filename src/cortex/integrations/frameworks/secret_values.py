@@ -6,8 +6,8 @@ from typing import Any
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match, describe_place
+from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.errors import Sensitive
-from cortex.importers.transcripts.secret_text import SessionSecrets
 from cortex.memory.items import json_text
 
 # The fields of model protocols that must be sent back unchanged.

@@ -20,7 +20,6 @@ from cortex.base import limits
 from cortex.base.quoting import escape_tags
 from cortex.base.system import invocation
 from cortex.errors import CortexError, Forbidden, Invalid
-from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP, PLUGIN, split_options
 from cortex.integrations.hooks import (
@@ -35,6 +34,7 @@ from cortex.integrations.hooks import (
 )
 from cortex.integrations.hooks.events import Event, get_action
 from cortex.parts import NOTE_MISSED_HOOK, PartSlot
+from cortex.sessions.transcripts import cues
 from cortex.settings import off_switch
 from cortex.settings.settings import LEARN_CONSENTS_FILE, PAUSE_FILE
 

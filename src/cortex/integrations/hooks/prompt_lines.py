@@ -7,13 +7,13 @@ from msgspec import structs
 
 from cortex.base import limits, times, token_count
 from cortex.base.quoting import escape_tags
-from cortex.importers.transcripts import cues
 from cortex.memory.gate import labels
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall import arranging, briefings, ranks
 from cortex.memory.recall.arranging import Arrangement
+from cortex.sessions.transcripts import cues
 
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage

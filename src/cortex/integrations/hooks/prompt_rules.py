@@ -12,11 +12,11 @@ from cortex.base.quoting import quote
 from cortex.base.system.invocation import ENVIRON
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.importers.transcripts import rules
-from cortex.importers.transcripts.private_text import PrivateWords, split_private, strip_client_text
+from cortex.importers.private_text import PrivateWords, split_private, strip_client_text
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event, load_settings
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule
+from cortex.sessions.transcripts import rules
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -86,7 +86,7 @@ def answer_prompt(event: Event, flags: dict[str, str]) -> RuleReply:
 def _is_scripted(config: Settings, event: Event) -> bool:
     if config.attended != "auto":
         return config.attended == "off"
-    from cortex.importers.transcripts import endings  # few prompts hint at a rule
+    from cortex.sessions.transcripts import endings  # few prompts hint at a rule
 
     return endings.is_scripted_run(event.host, event.transcript, ENVIRON)
 

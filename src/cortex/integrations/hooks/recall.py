@@ -542,7 +542,7 @@ def _strip_markup(prompt: str) -> str:
     """Remove client-added markup, a slash command and private text from a prompt, which may be sent to a server."""
     if "<" not in prompt and not prompt.lstrip().startswith(("/", "$")):
         return prompt
-    from cortex.importers.transcripts import private_text  # few prompts need its patterns
+    from cortex.importers import private_text  # few prompts need its patterns
 
     return private_text.strip_wrappers(_shorten(private_text.split_private(prompt)[0]))
 
@@ -595,12 +595,12 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
     entries = recent_sessions.read_sessions(config.home)
     if not any((entry.unchecked_offsets or entry.has_new_file) and entry.session != event.session for entry in entries):
         return facts
-    from cortex.ingest.sessions import unfinished  # usually no other session is in a turn
+    from cortex.sessions import unfinished  # usually no other session is in a turn
 
     rewound = [entry for entry in unfinished.list_rewound(config) if entry.session != event.session]
     if not rewound:
         return facts
-    from cortex.ingest.sessions import undone  # it parses their transcripts
+    from cortex.sessions import undone  # it parses their transcripts
 
     for entry in rewound:
         save_queue.enqueue_again(config.home, save_queue.describe_session(entry, is_abandoned=False))

@@ -16,11 +16,6 @@ from cortex.base.system.files import measure_file
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, TooLarge, Unavailable
-from cortex.importers.transcripts import reading, session_log
-from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, iter_steps
-from cortex.importers.transcripts.session_log import SessionLog
-from cortex.ingest.sessions import keeping
-from cortex.ingest.sessions.screen import TextScreen
 from cortex.integrations import clients
 from cortex.integrations.hooks import (
     activity,
@@ -32,7 +27,6 @@ from cortex.integrations.hooks import (
     save_private,
     save_queue,
     save_tracking,
-    session_summary,
     sessions,
     tracking,
 )
@@ -45,8 +39,6 @@ from cortex.integrations.hooks.save_queue import (
     QueuedStart,
     QueueEntry,
 )
-from cortex.integrations.hooks.session_episode import describe_episode, uses_code_memory
-from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
@@ -61,6 +53,13 @@ from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
+from cortex.sessions import keeping, session_summary
+from cortex.sessions.screen import TextScreen
+from cortex.sessions.session_episode import describe_episode, uses_code_memory
+from cortex.sessions.session_summary import SessionSummary
+from cortex.sessions.transcripts import reading, session_log
+from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, iter_steps
+from cortex.sessions.transcripts.session_log import SessionLog
 from cortex.settings import Settings, off_switch
 from cortex.settings.embedder_consent import restrict_embedder
 

@@ -15,13 +15,10 @@ from cortex.base.request_base import Deadline
 from cortex.client.client import Client
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.errors import CortexError
-from cortex.importers.transcripts import rules
-from cortex.importers.transcripts.model import ParsedSession
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
-from cortex.ingest.sessions import keeping, spoken, undone
 from cortex.integrations import clients
-from cortex.integrations.hooks import activity, error_log, session_summary, sessions
+from cortex.integrations.hooks import activity, error_log, sessions
 from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS
 from cortex.integrations.hooks.save_queue import (
     QueuedCandidate,
@@ -30,7 +27,6 @@ from cortex.integrations.hooks.save_queue import (
     QueuedRule,
     QueuedSession,
 )
-from cortex.integrations.hooks.session_summary import Lesson, SessionSummary
 from cortex.memory.erasure import forgotten_quotes
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated
@@ -45,6 +41,10 @@ from cortex.ops.facts.retract_many import FactsRetracted
 from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
+from cortex.sessions import keeping, session_summary, spoken, undone
+from cortex.sessions.session_summary import Lesson, SessionSummary
+from cortex.sessions.transcripts import rules
+from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings
 
 

@@ -16,11 +16,11 @@ from msgspec import Struct
 from cortex.base import ids, times
 from cortex.base.system import file_lock, files
 from cortex.errors import CortexError, Unavailable
-from cortex.importers.transcripts import cues
 from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event, get_action, load_settings
+from cortex.sessions.transcripts import cues
 
 if TYPE_CHECKING:
     from cortex.memory.sessions.recent_sessions import RecentSession
@@ -193,7 +193,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
     prompt = event.prompt
     answer = event.answer
     if "private" in prompt.lower():
-        from cortex.importers.transcripts.private_text import PrivateWords, split_private  # few prompts need it
+        from cortex.importers.private_text import PrivateWords, split_private  # few prompts need it
 
         prompt, private = split_private(prompt)
         answer = PrivateWords([private], [prompt]).remove_sentences(answer)
@@ -216,7 +216,7 @@ def _has_lesson(answer: str) -> bool:
     """Check whether an answer has a lesson. It is saved at once, as closing a terminal sends no session end event."""
     if not cues.may_hold_lesson(answer):
         return False
-    from cortex.importers.transcripts.outcomes import find_lessons  # few answers need its patterns
+    from cortex.sessions.transcripts.outcomes import find_lessons  # few answers need its patterns
 
     return bool(find_lessons(answer))
 

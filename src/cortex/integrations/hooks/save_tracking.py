@@ -4,14 +4,14 @@ from contextlib import suppress
 from pathlib import Path
 
 from cortex.base.system.files import stat_or_none
-from cortex.importers.transcripts.endings import read_ending
-from cortex.importers.transcripts.reading import locate_transcript
-from cortex.importers.transcripts.session_log import SessionLog
-from cortex.ingest.sessions import undone, unfinished
 from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.save_queue import QueuedSession
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions import undone, unfinished
+from cortex.sessions.transcripts.endings import read_ending
+from cortex.sessions.transcripts.reading import locate_transcript
+from cortex.sessions.transcripts.session_log import SessionLog
 
 
 def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:

@@ -69,7 +69,7 @@ def _has_written_in_repository(event: Event) -> bool:
     root = project_detection.find_repository_root(event.folder, home=_find_home())
     if root is None or not event.transcript:
         return False
-    from cortex.importers.transcripts import endings, session_log  # few sessions visit another repository
+    from cortex.sessions.transcripts import endings, session_log  # few sessions visit another repository
 
     log = session_log.SessionLog()
     with suppress(OSError):  # the client keeps no transcript

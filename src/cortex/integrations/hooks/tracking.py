@@ -8,12 +8,12 @@ from pathlib import Path
 
 from cortex.base.system import invocation
 from cortex.base.system.files import measure_file
-from cortex.importers.transcripts import cues
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, save_queue, sessions
 from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS, Event
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions.transcripts import cues
 from cortex.settings import unkept
 from cortex.settings.project_detection import find_worktree, read_branch
 
@@ -43,7 +43,7 @@ def track_prompt(home: Path, event: Event, flags: dict[str, str]) -> bool:
 
 def track_start(home: Path, event: Event, flags: dict[str, str]) -> None:
     """List a session whose first turn may begin without the prompt hook. Such a client starts it with that turn."""
-    from cortex.importers.transcripts import endings  # the other hooks of a turn do not need it
+    from cortex.sessions.transcripts import endings  # the other hooks of a turn do not need it
 
     prompts = []
     if event.source == "startup":
@@ -104,7 +104,7 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
 
 def _has_answered_turn(event: Event) -> bool:
     """Check the transcript, because the hooks' own count of a session's prompts expires too."""
-    from cortex.importers.transcripts import endings  # only a session's first hook needs it
+    from cortex.sessions.transcripts import endings  # only a session's first hook needs it
 
     with suppress(OSError):  # the client has not written it yet
         return any(turn.prompt and turn.steps for turn in endings.read_latest(Path(event.transcript)).turns)
@@ -112,7 +112,7 @@ def _has_answered_turn(event: Event) -> bool:
 
 
 def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: bool) -> None:
-    from cortex.importers.transcripts import private_text  # only the prompt hook needs it
+    from cortex.importers import private_text  # only the prompt hook needs it
 
     # The search for secrets has not seen the end of a long prompt.
     if has_secret or len(prompt) > PROMPT_CHARS_MAX or private_text.split_private(prompt)[1].strip():
@@ -121,9 +121,9 @@ def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: boo
 
 def _read_title(prompt: str) -> tuple[str, bool]:
     """Return the title of a prompt's task, if it states one, and whether the prompt has a secret."""
-    from cortex.importers.transcripts.private_text import split_private
-    from cortex.importers.transcripts.secret_text import SessionSecrets
-    from cortex.ingest.sessions import tasks  # only the prompt hook needs these
+    from cortex.base.sensitive.secret_text import SessionSecrets
+    from cortex.importers.private_text import split_private
+    from cortex.sessions import tasks  # only the prompt hook needs these
 
     text, private = split_private(prompt)
     secrets = SessionSecrets([private[:PROMPT_CHARS_MAX]])
@@ -135,7 +135,7 @@ def _read_title(prompt: str) -> tuple[str, bool]:
 def _drop_rules(text: str) -> str:
     if not cues.may_hint_at_rule(text):
         return text
-    from cortex.importers.transcripts.rules import StatedRules  # most prompts have no phrase that signals a rule
+    from cortex.sessions.transcripts.rules import StatedRules  # most prompts have no phrase that signals a rule
 
     return StatedRules([text], keeps_candidates=True).remove_from(text)
 
@@ -170,7 +170,7 @@ def track_end(home: Path, event: Event, *, has_answered: bool) -> bool:
 def _has_rewound(entry: RecentSession) -> bool:
     if entry.has_new_file or not entry.unchecked_offsets:
         return entry.has_new_file
-    from cortex.importers.transcripts import endings  # a session's first turn does not need it
+    from cortex.sessions.transcripts import endings  # a session's first turn does not need it
 
     return endings.may_have_rewound(Path(entry.transcript), entry.unchecked_offsets)
 

@@ -9,7 +9,7 @@ from cortex.memory.sessions import recent_sessions
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.ingest.sessions.unfinished import SessionState
+    from cortex.sessions.unfinished import SessionState
 
 
 def announce_work(event: Event, config: Settings, project: str) -> str | None:
@@ -20,23 +20,23 @@ def announce_work(event: Event, config: Settings, project: str) -> str | None:
         return None
     if not any(entry.project == project for entry in recent_sessions.read_sessions(config.home)):
         return None
-    from cortex.ingest.sessions import unfinished  # it loads the readers of all clients' transcripts
+    from cortex.sessions import unfinished  # it loads the readers of all clients' transcripts
 
     return unfinished.announce_work(_list_others(event, config, project))
 
 
 def hand_over(event: Event, config: Settings) -> list[str]:
-    from cortex.ingest.sessions import tasks  # the start hook does not need it
+    from cortex.sessions import tasks  # the start hook does not need it
 
     prompt = event.prompt.strip()
     if "</" in prompt:
-        from cortex.importers.transcripts import private_text  # few prompts have markup
+        from cortex.importers import private_text  # few prompts have markup
         from cortex.memory.prompts import terms
 
         prompt = private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
     if not (config.recall_prompt_tokens and tasks.find_continuation(prompt)):
         return []
-    from cortex.ingest.sessions import continuing, handover  # they read transcripts
+    from cortex.sessions import continuing, handover  # they read transcripts
 
     project = locate_project(config, event.folder).name
     states = _list_others(event, config, project)
@@ -51,7 +51,7 @@ def hand_over(event: Event, config: Settings) -> list[str]:
 
 
 def _list_others(event: Event, config: Settings, project: str) -> list[SessionState]:
-    from cortex.ingest.sessions import unfinished  # the prompt hook rarely needs it
+    from cortex.sessions import unfinished  # the prompt hook rarely needs it
 
     states = unfinished.list_states(config, project, event.folder)
     return [state for state in states if state.entry.session != event.session]

@@ -5,11 +5,8 @@ from itertools import islice
 from pathlib import Path
 
 from cortex.base import times
+from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.errors import CortexError, Invalid, Unavailable
-from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.importers.transcripts.model import ParsedSession
-from cortex.importers.transcripts.secret_text import SessionSecrets
-from cortex.ingest.sessions import keeping
 from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.paste_records import read_paste_history
@@ -17,6 +14,9 @@ from cortex.learning.transcripts.screening import screen_again
 from cortex.learning.transcripts.user_turns import TurnDigester, read_session
 from cortex.memory.activity.keeping import is_recording
 from cortex.memory.activity.record import ActivityRecord
+from cortex.sessions import keeping
+from cortex.sessions.transcripts.lines import READ_ERRORS
+from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings, off_switch
 from cortex.settings.project_detection import find_user_home
 from cortex.settings.settings import get_default_project

@@ -10,11 +10,11 @@ from cortex.base import times
 from cortex.base.system import files
 from cortex.base.system.client_folders import locate_client_folders
 from cortex.errors import Unavailable
-from cortex.importers.transcripts import reading
-from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.clients.adapter import SessionPart, TranscriptGroup
-from cortex.importers.transcripts.lines import READ_ERRORS
 from cortex.learning.transcripts.project_folders import ProjectFolders
+from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.clients.adapter import SessionPart, TranscriptGroup
+from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.settings import Settings
 from cortex.settings.project_detection import GIT_POINTER_BYTES_MAX
 

@@ -5,9 +5,9 @@ from collections import defaultdict
 from collections.abc import Container, Iterable
 from pathlib import Path
 
-from cortex.importers.transcripts.fields import get_text
-from cortex.importers.transcripts.lines import read_lines
+from cortex.importers.json_fields import get_text
 from cortex.learning.transcripts.pastes import RECORDED_PASTE
+from cortex.sessions.transcripts.lines import read_lines
 
 _INLINE_PASTE_CHARS = 800
 _PLACEHOLDER = re.compile(r"\[(?:Pasted|\.\.\.Truncated) text #\d+[^\]]{0,40}\]")

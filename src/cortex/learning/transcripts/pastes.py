@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Literal, NamedTuple
 
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.rules import hints_at_rule, is_relayed
+from cortex.sessions.transcripts.rules import hints_at_rule, is_relayed
 
 # Stands for a paste that the client recorded.
 RECORDED_PASTE = "\0"

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from cortex.importers.transcripts.private_text import split_private
-from cortex.importers.transcripts.secret_text import SessionSecrets, remove_sensitive
+from cortex.base.sensitive.secret_text import SessionSecrets, remove_sensitive
+from cortex.importers.private_text import split_private
 from cortex.learning.model import UserTurn
 
 

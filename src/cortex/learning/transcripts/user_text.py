@@ -2,10 +2,10 @@
 
 import re
 
-from cortex.importers.transcripts.fields import join_text
-from cortex.importers.transcripts.model import ToolCall
-from cortex.importers.transcripts.private_text import REQUEST_HEADING, strip_client_text
+from cortex.importers.json_fields import join_text
+from cortex.importers.private_text import REQUEST_HEADING, strip_client_text
 from cortex.learning.transcripts.paste_records import mark_paste_elements
+from cortex.sessions.transcripts.model import ToolCall
 
 # Gemini CLI puts files after this.
 _REFERENCED_FILES = "--- Content from referenced files ---"

@@ -7,10 +7,18 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from cortex.base import times
+from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.errors import Invalid
-from cortex.importers.transcripts import reading
-from cortex.importers.transcripts.lines import OMITTED
-from cortex.importers.transcripts.model import (
+from cortex.importers.private_text import split_private
+from cortex.learning.model import UserTurn
+from cortex.learning.transcripts import user_text
+from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch
+from cortex.learning.transcripts.paste_records import mark_displayed_pastes
+from cortex.learning.transcripts.pastes import PromptPart, doubt_parts, split_prompt
+from cortex.learning.transcripts.shortening import shorten_answer, shorten_prompt
+from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts.lines import OMITTED
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -20,17 +28,9 @@ from cortex.importers.transcripts.model import (
     TurnStep,
     WrittenFiles,
 )
-from cortex.importers.transcripts.outcomes import extract_prose
-from cortex.importers.transcripts.private_text import split_private
-from cortex.importers.transcripts.screen import REMOVED, SessionScreen
-from cortex.importers.transcripts.secret_text import remove_sensitive
-from cortex.importers.transcripts.tool_calls import list_written_files
-from cortex.learning.model import UserTurn
-from cortex.learning.transcripts import user_text
-from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch
-from cortex.learning.transcripts.paste_records import mark_displayed_pastes
-from cortex.learning.transcripts.pastes import PromptPart, doubt_parts, split_prompt
-from cortex.learning.transcripts.shortening import shorten_answer, shorten_prompt
+from cortex.sessions.transcripts.outcomes import extract_prose
+from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
+from cortex.sessions.transcripts.tool_calls import list_written_files
 
 # The prompts and answers of one session that are held in memory. The rest of the session is left out.
 SESSION_TEXT_CHARS_MAX = 16 << 20

@@ -7,7 +7,7 @@ import msgspec
 
 from cortex.base import outgoing
 from cortex.base.sensitive import credentials
-from cortex.importers.transcripts.secret_text import is_distinctive
+from cortex.base.sensitive.secret_text import is_distinctive
 from cortex.memory.facts.fact_secrets import is_application_data
 
 # A field's name means the same in every request. `containing` is sent as typed, because it must find a leaked secret.

@@ -8,7 +8,6 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.db.connect import query_value
 from cortex.errors import CortexError
-from cortex.importers.transcripts.outcomes import find_former_lessons, find_lessons
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.model import Fact
@@ -22,6 +21,7 @@ from cortex.ops.erasure.stores import LocalStore, Store, read_revisions
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import StoreFact
+from cortex.sessions.transcripts.outcomes import find_former_lessons, find_lessons
 
 
 async def read_lessons(erasure: Erasure, private: LocalStore) -> dict[CapturedLesson, SharedLesson | None]:

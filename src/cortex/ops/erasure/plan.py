@@ -187,7 +187,7 @@ def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[s
 
 def _mentions(entry: RecentSession, text: str) -> bool:
     """Check whether a session's title or one of its files has a text, in any case."""
-    from cortex.importers.transcripts import reading  # few erasures select by text
+    from cortex.sessions.transcripts import reading  # few erasures select by text
 
     return text.casefold() in entry.title.casefold() or reading.contains_text(Path(entry.transcript), text)
 

@@ -297,7 +297,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
 
 
 def _mask_secrets(ctx: Context, request: StoreFacts) -> StoreFacts:
-    from cortex.importers.transcripts.secret_text import SessionSecrets  # imported late for fast start-up
+    from cortex.base.sensitive.secret_text import SessionSecrets  # imported late for fast start-up
     from cortex.memory.facts import fact_secrets  # imported late for fast start-up
 
     secrets = SessionSecrets()

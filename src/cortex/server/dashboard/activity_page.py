@@ -9,7 +9,6 @@ from starlette.responses import Response
 
 from cortex.base.letter_case import fold_case
 from cortex.errors import NotFound
-from cortex.ingest.sessions import unfinished
 from cortex.memory.activity.record import KEEP_DAYS
 from cortex.memory.episodes.model import EpisodeOutcome, read_episode
 from cortex.memory.model import Fact
@@ -23,6 +22,7 @@ from cortex.ops.facts.read import ShowFact
 from cortex.server.dashboard import fact_display, rendering, session_story
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.dashboard.search_page import parse_time
+from cortex.sessions import unfinished
 
 
 class SessionRow(NamedTuple):

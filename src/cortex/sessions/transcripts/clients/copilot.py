@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, TranscriptGroup, make_call
-from cortex.importers.transcripts.fields import Line, get_object, get_text
-from cortex.importers.transcripts.model import AgentAnswer, ClientNotice, ParsedSession, ToolResult, TurnStep
+from cortex.importers.json_fields import Line, get_object, get_text
+from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, TranscriptGroup, make_call
+from cortex.sessions.transcripts.model import AgentAnswer, ClientNotice, ParsedSession, ToolResult, TurnStep
 
 _QUESTION_TOOL = "ask_user"
 # The autopilot answers in the user's name.

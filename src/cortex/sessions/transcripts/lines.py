@@ -10,7 +10,7 @@ import msgspec
 
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.base.system.files import BOM
-from cortex.importers.transcripts.fields import Line
+from cortex.importers.json_fields import Line
 
 # In a line that is too long to read whole, a string that fills a chunk, such as an image, is replaced by OMITTED.
 CHUNK_BYTES = 256 << 10

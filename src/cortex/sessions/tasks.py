@@ -6,12 +6,12 @@ from typing import NamedTuple
 
 from cortex.base import fences
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.sensitive.secret_text import shorten
 from cortex.base.sentences import split_sentences
-from cortex.importers.transcripts.outcomes import extract_prose
-from cortex.importers.transcripts.private_text import strip_wrappers
-from cortex.importers.transcripts.secret_text import shorten
+from cortex.importers.private_text import strip_wrappers
 from cortex.memory.prompts import terms
 from cortex.memory.sessions.kept_sessions import TITLE_CHARS
+from cortex.sessions.transcripts.outcomes import extract_prose
 
 # A title takes further sentences until it has this many subject words. "I have an idea." does not name a task.
 TITLE_WORDS_MIN = 3

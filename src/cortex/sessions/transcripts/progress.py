@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.importers.transcripts.fields import get_text, list_objects
-from cortex.importers.transcripts.tool_calls import (
+from cortex.importers.json_fields import get_text, list_objects
+from cortex.sessions.transcripts.tool_calls import (
     PATH_ARGUMENTS,
     SCRIPT_TOOL,
     list_patched_files,

@@ -6,7 +6,8 @@ from pathlib import Path
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.short_hashes import compute_sha256
-from cortex.importers.transcripts.clients.adapter import (
+from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
+from cortex.sessions.transcripts.clients.adapter import (
     Adapter,
     ListFolder,
     TranscriptGroup,
@@ -14,8 +15,7 @@ from cortex.importers.transcripts.clients.adapter import (
     make_call,
     remove_options,
 )
-from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects, list_texts
-from cortex.importers.transcripts.model import (
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     Branch,
     ClientNotice,

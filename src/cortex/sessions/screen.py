@@ -4,14 +4,14 @@ import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from cortex.importers.transcripts.outcomes import extract_prose
-from cortex.importers.transcripts.rules import StatedRules
-from cortex.importers.transcripts.screen import SessionScreen
-from cortex.importers.transcripts.secret_text import remove_sensitive
-from cortex.importers.transcripts.session_log import SessionLog
+from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.sessions.kept_sessions import remove_sentences
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions.transcripts.outcomes import extract_prose
+from cortex.sessions.transcripts.rules import StatedRules
+from cortex.sessions.transcripts.screen import SessionScreen
+from cortex.sessions.transcripts.session_log import SessionLog
 from cortex.settings.project_detection import resolve_path
 
 

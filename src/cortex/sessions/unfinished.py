@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 from cortex.base import times, token_count
 from cortex.base.quoting import format_label, quote
-from cortex.importers.transcripts.endings import SessionEnding, may_have_rewound, read_ending
-from cortex.importers.transcripts.model import parse_seconds
-from cortex.importers.transcripts.reading import locate_transcript
 from cortex.memory.activity.events import name_hook_session
 from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions.transcripts.endings import SessionEnding, may_have_rewound, read_ending
+from cortex.sessions.transcripts.model import parse_seconds
+from cortex.sessions.transcripts.reading import locate_transcript
 from cortex.settings import Settings
 from cortex.settings.project_detection import find_worktree, read_branch
 
@@ -135,7 +135,7 @@ def _catch_up(entry: RecentSession) -> tuple[float, SessionEnding]:
     later_prompts = [offset for offset in entry.unchecked_offsets if offset > entry.title_offset]
     is_title_stale = may_have_rewound(path, later_prompts) if entry.title else entry.has_new_file
     if is_title_stale and not entry.has_secret:
-        from cortex.ingest.sessions import undone  # it parses the transcript, which only a rewind makes necessary
+        from cortex.sessions import undone  # it parses the transcript, which only a rewind makes necessary
 
         entry.title = undone.read_surviving_title(entry)
     return active_at, ending

@@ -9,11 +9,11 @@ from pathlib import Path
 import msgspec
 
 from cortex.base.system.files import read_start
-from cortex.importers.transcripts import lines
-from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.clients.adapter import Adapter, ListFolder, SessionPart
-from cortex.importers.transcripts.fields import Line, get_text
-from cortex.importers.transcripts.model import (
+from cortex.importers.json_fields import Line, get_text
+from cortex.sessions.transcripts import lines
+from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, SessionPart
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     Branch,
     ClientNotice,

@@ -10,8 +10,8 @@ from msgspec import DecodeError, Struct, json
 
 from cortex.base import times
 from cortex.errors import Invalid
-from cortex.importers.transcripts.fields import Line, get_text, has_image, join_text, list_objects
-from cortex.importers.transcripts.model import ParsedSession, Prompt, ToolCall, ToolResult, TurnStep, WrittenFiles
+from cortex.importers.json_fields import Line, get_text, has_image, join_text, list_objects
+from cortex.sessions.transcripts.model import ParsedSession, Prompt, ToolCall, ToolResult, TurnStep, WrittenFiles
 
 # The starts of messages that clients write without marking them in any field.
 CLIENT_MESSAGES = (

@@ -6,14 +6,15 @@ from datetime import UTC
 from pathlib import Path
 
 from cortex.errors import Invalid
+from cortex.importers import private_text
 from cortex.importers.chats import codex_history, turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
+from cortex.importers.json_fields import Line
 from cortex.importers.records import json_records
-from cortex.importers.transcripts import lines, private_text, reading
-from cortex.importers.transcripts.fields import Line
-from cortex.importers.transcripts.model import (
+from cortex.sessions.transcripts import lines, reading
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -23,7 +24,7 @@ from cortex.importers.transcripts.model import (
     TurnStep,
     iter_steps,
 )
-from cortex.importers.transcripts.screen import SessionScreen
+from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.settings import off_switch
 
 _ADDED_PROMPT = "# AGENTS.md instructions for "

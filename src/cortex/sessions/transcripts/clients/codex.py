@@ -8,8 +8,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.importers.transcripts import lines
-from cortex.importers.transcripts.clients.adapter import (
+from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
+from cortex.sessions.transcripts import lines
+from cortex.sessions.transcripts.clients.adapter import (
     UNIQUE_ID_CHARS,
     Adapter,
     ListFolder,
@@ -19,8 +20,7 @@ from cortex.importers.transcripts.clients.adapter import (
     make_call,
     remove_options,
 )
-from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects, list_texts
-from cortex.importers.transcripts.model import (
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     Branch,
     ClientNotice,

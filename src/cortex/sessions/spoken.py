@@ -5,13 +5,14 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base import ids, times
+from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.errors import Invalid
-from cortex.importers.transcripts import private_text, reading
-from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, TurnStep
-from cortex.importers.transcripts.screen import SessionScreen
-from cortex.importers.transcripts.secret_text import remove_sensitive
+from cortex.importers import private_text
 from cortex.memory.sessions import turns
 from cortex.memory.sessions.turns import TurnText
+from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, TurnStep
+from cortex.sessions.transcripts.screen import SessionScreen
 
 # Secrets are removed before a text is cut, because a part of one is not detected. This bounds that work.
 _SCREENED_CHARS_MAX = 64 << 10

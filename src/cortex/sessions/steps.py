@@ -6,8 +6,6 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.system.invocation import ENVIRON
-from cortex.ingest.sessions import continuing, tasks, unfinished
-from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.activity.client_names import identify_client
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
@@ -15,6 +13,8 @@ from cortex.memory.sessions import captured
 from cortex.ops.calls import OperationCall
 from cortex.ops.context import Caller
 from cortex.ops.search.recall import Recall
+from cortex.sessions import continuing, tasks, unfinished
+from cortex.sessions.unfinished import SessionState
 
 
 async def add_unfinished_work(call: OperationCall, request: Recall) -> Briefing:
@@ -35,7 +35,7 @@ async def _drop_undone(call: OperationCall, request: Recall, briefing: Briefing)
         return briefing
     if not rewound:
         return briefing
-    from cortex.ingest.sessions import undone  # it parses transcripts, and most recalls do not
+    from cortex.sessions import undone  # it parses transcripts, and most recalls do not
 
     is_stale = await asyncio.to_thread(undone.make_stale_check, rewound)
     facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
@@ -80,7 +80,7 @@ async def _write_handover(
     chosen = continuing.choose_session((request.query or "").strip(), states)
     if chosen is None:
         return ""
-    from cortex.ingest.sessions import handover  # it parses transcripts, and most recalls do not
+    from cortex.sessions import handover  # it parses transcripts, and most recalls do not
 
     room = (request.max_tokens or settings.recall_tokens) - limits.RECALL_TOKENS_MIN - 1
     if room < handover.HANDOVER_TOKENS_MIN:

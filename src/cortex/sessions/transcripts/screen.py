@@ -4,10 +4,10 @@ from collections.abc import Iterable, Mapping
 from functools import cached_property
 
 from cortex.base.sensitive import credentials
+from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.model import ParsedSession, Prompt
-from cortex.importers.transcripts.private_text import PrivateWords, list_words, split_private, strip_client_text
-from cortex.importers.transcripts.secret_text import SessionSecrets
+from cortex.importers.private_text import PrivateWords, list_words, split_private, strip_client_text
+from cortex.sessions.transcripts.model import ParsedSession, Prompt
 
 REMOVED = "[…]"
 # For text that leaves the machine, only the start of a prompt makes a word public. The rest is often a paste.

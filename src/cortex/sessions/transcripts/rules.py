@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
-from cortex.importers.transcripts.private_text import list_words
+from cortex.importers.private_text import list_words
+from cortex.sessions.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
 
 RULE_WORDS = range(4, 61)
 CANDIDATE_WORDS = range(3, 51)

@@ -8,10 +8,17 @@ from typing import Any
 
 from cortex.base import times
 from cortex.errors import Invalid
-from cortex.importers.transcripts import reading
-from cortex.importers.transcripts.clients.adapter import CLIENT_MESSAGES
-from cortex.importers.transcripts.fields import get_text, list_texts
-from cortex.importers.transcripts.model import (
+from cortex.importers.json_fields import get_text, list_texts
+from cortex.importers.private_text import (
+    compute_checksum,
+    is_interruption,
+    read_command_name,
+    split_private,
+    strip_client_text,
+)
+from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts.clients.adapter import CLIENT_MESSAGES
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -23,16 +30,9 @@ from cortex.importers.transcripts.model import (
     iter_steps,
     parse_seconds,
 )
-from cortex.importers.transcripts.outcomes import find_lessons, is_test_command, read_test_result
-from cortex.importers.transcripts.private_text import (
-    compute_checksum,
-    is_interruption,
-    read_command_name,
-    split_private,
-    strip_client_text,
-)
-from cortex.importers.transcripts.progress import SessionProgress
-from cortex.importers.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
+from cortex.sessions.transcripts.outcomes import find_lessons, is_test_command, read_test_result
+from cortex.sessions.transcripts.progress import SessionProgress
+from cortex.sessions.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
 # A transcript may have 100 MB, so only the prompts count before its last part, and only the start of each text.
 HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20

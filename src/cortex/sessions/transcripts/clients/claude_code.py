@@ -5,16 +5,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cortex.base.system.client_folders import locate_claude_notes
-from cortex.importers.transcripts import lines
-from cortex.importers.transcripts.clients.adapter import (
+from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects
+from cortex.sessions.transcripts import lines
+from cortex.sessions.transcripts.clients.adapter import (
     Adapter,
     ListFolder,
     TranscriptGroup,
     make_call,
     remove_options,
 )
-from cortex.importers.transcripts.fields import Line, get_object, get_text, join_text, list_objects
-from cortex.importers.transcripts.model import (
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     Branch,
     ClientNotice,
@@ -359,7 +359,7 @@ def _name_provider(message: Line) -> str:
 
 
 def _read_subagent_changes(path: Path) -> WrittenFiles:
-    from cortex.importers.transcripts.tool_calls import list_written_files  # most hooks read no subagent
+    from cortex.sessions.transcripts.tool_calls import list_written_files  # most hooks read no subagent
 
     written: dict[str, list[str]] = {}
     time = ""

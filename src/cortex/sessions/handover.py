@@ -11,17 +11,17 @@ from cortex import settings
 from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
-from cortex.importers.transcripts import cues, session_log
-from cortex.importers.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps
-from cortex.importers.transcripts.private_text import strip_wrappers
-from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
-from cortex.importers.transcripts.session_log import SessionLog
-from cortex.importers.transcripts.tool_calls import list_written_files
-from cortex.ingest.sessions import tasks, unfinished
-from cortex.ingest.sessions.screen import TextScreen
-from cortex.ingest.sessions.tasks import StatedTask
-from cortex.ingest.sessions.unfinished import SessionState
+from cortex.base.sensitive.secret_text import remove_sensitive, shorten
+from cortex.importers.private_text import strip_wrappers
 from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions import tasks, unfinished
+from cortex.sessions.screen import TextScreen
+from cortex.sessions.tasks import StatedTask
+from cortex.sessions.transcripts import cues, session_log
+from cortex.sessions.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps
+from cortex.sessions.transcripts.session_log import SessionLog
+from cortex.sessions.transcripts.tool_calls import list_written_files
+from cortex.sessions.unfinished import SessionState
 from cortex.settings import off_switch
 
 HANDOVER_TOKENS = 800

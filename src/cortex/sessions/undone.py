@@ -7,18 +7,18 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
-from cortex.importers.transcripts import cues, rules, session_log
-from cortex.importers.transcripts.lines import READ_ERRORS
-from cortex.importers.transcripts.model import AgentAnswer, ParsedSession, TranscriptTurn, iter_steps, parse_seconds
-from cortex.importers.transcripts.outcomes import extract_prose
-from cortex.importers.transcripts.private_text import split_private, strip_client_text
-from cortex.ingest.sessions import tasks
-from cortex.ingest.sessions.screen import TextScreen
+from cortex.importers.private_text import split_private, strip_client_text
 from cortex.memory.facts.text_lines import split_words
 from cortex.memory.model import Fact
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.memory.statements.identity import identify_statement
+from cortex.sessions import tasks
+from cortex.sessions.screen import TextScreen
+from cortex.sessions.transcripts import cues, rules, session_log
+from cortex.sessions.transcripts.lines import READ_ERRORS
+from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, TranscriptTurn, iter_steps, parse_seconds
+from cortex.sessions.transcripts.outcomes import extract_prose
 
 
 class CapturedFact(Protocol):

@@ -3,8 +3,6 @@
 from pathlib import Path
 
 from cortex.base.sensitive import credentials, personal
-from cortex.importers.transcripts.session_log import SessionLog
-from cortex.integrations.hooks.session_summary import SessionSummary
 from cortex.memory.episodes.model import (
     EPISODE_UNITS_MAX,
     EpisodeData,
@@ -13,6 +11,8 @@ from cortex.memory.episodes.model import (
     read_commit_subjects,
 )
 from cortex.parts import LIST_TOUCHED
+from cortex.sessions.session_summary import SessionSummary
+from cortex.sessions.transcripts.session_log import SessionLog
 from cortex.settings import Settings
 
 _ADDRESS_BYTES_MAX = 300

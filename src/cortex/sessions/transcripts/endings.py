@@ -6,9 +6,9 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from cortex.importers.transcripts import lines
-from cortex.importers.transcripts.clients import ADAPTERS
-from cortex.importers.transcripts.model import (
+from cortex.sessions.transcripts import lines
+from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -17,7 +17,7 @@ from cortex.importers.transcripts.model import (
     ToolResult,
     TurnStep,
 )
-from cortex.importers.transcripts.reading import SessionReader, locate_transcript
+from cortex.sessions.transcripts.reading import SessionReader, locate_transcript
 
 ENDING_BYTES = 256 << 10
 # The lines before a prompt in which its parent is expected. If it is not there, the prompt may follow a rewind.

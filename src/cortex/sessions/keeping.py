@@ -14,11 +14,7 @@ from msgspec import structs
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
-from cortex.importers.transcripts.model import ParsedSession, TranscriptTurn, iter_steps, parse_seconds
-from cortex.importers.transcripts.screen import SessionScreen
 from cortex.ingest.notes.forgotten import ForgottenNotes
-from cortex.ingest.sessions import spoken
-from cortex.ingest.sessions.spoken import SpokenTurn
 from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
@@ -30,6 +26,10 @@ from cortex.memory.sessions.turns import TurnText
 from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
+from cortex.sessions import spoken
+from cortex.sessions.spoken import SpokenTurn
+from cortex.sessions.transcripts.model import ParsedSession, TranscriptTurn, iter_steps, parse_seconds
+from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.settings import Settings, off_switch, unkept
 from cortex.settings.unkept import Period, Subject
 

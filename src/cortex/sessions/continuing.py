@@ -5,10 +5,10 @@ from contextlib import suppress
 from pathlib import Path
 
 from cortex.errors import Unavailable
-from cortex.ingest.sessions import tasks, unfinished
-from cortex.ingest.sessions.unfinished import SessionState
 from cortex.memory.prompts import terms
 from cortex.memory.sessions import recent_sessions
+from cortex.sessions import tasks, unfinished
+from cortex.sessions.unfinished import SessionState
 
 # A hand-over reads the transcripts of this many earlier sessions of the same work: the first and the latest ones.
 CONTINUED_MAX = 3

@@ -11,13 +11,9 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from cortex.base import token_count
+from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
-from cortex.importers.transcripts.outcomes import find_causes, find_former_lessons, find_lessons
-from cortex.importers.transcripts.private_text import strip_wrappers
-from cortex.importers.transcripts.secret_text import remove_sensitive, shorten
-from cortex.importers.transcripts.session_log import SessionLog, SessionTurn
-from cortex.ingest.sessions import tasks
-from cortex.ingest.sessions.screen import TextScreen
+from cortex.importers.private_text import strip_wrappers
 from cortex.memory.prompts import terms
 from cortex.memory.sessions import kept_sessions, session_turns
 from cortex.memory.sessions.kept_sessions import (
@@ -32,6 +28,10 @@ from cortex.memory.sessions.kept_sessions import (
     UNFINISHED,
 )
 from cortex.memory.sessions.session_turns import TurnChanges
+from cortex.sessions import tasks
+from cortex.sessions.screen import TextScreen
+from cortex.sessions.transcripts.outcomes import find_causes, find_former_lessons, find_lessons
+from cortex.sessions.transcripts.session_log import SessionLog, SessionTurn
 from cortex.settings.project_detection import find_worktree
 
 # If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.
