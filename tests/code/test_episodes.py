@@ -13,9 +13,9 @@ from cortex.client.api import SyncCortex
 from cortex.memory.episodes.model import PatternData
 from cortex.requests import ListUnits
 from cortex.sessions import session_episode
+from cortex.sessions.session_log import SessionLog, add_session
 from cortex.sessions.session_summary import summarize
 from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, Prompt, ToolCall, ToolResult, TranscriptTurn
-from cortex.sessions.transcripts.session_log import SessionLog, add_session
 from repositories import CodeHome, Repository
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none"}

@@ -13,7 +13,8 @@ import cortex
 import forked
 from cortex.integrations.hooks import background, command, error_log, gone_names
 from cortex.memory.model import Fact
-from cortex.sessions.transcripts import session_log
+from cortex.sessions import session_log
+from cortex.sessions.opening import OpenedSession, open_session
 from cortex.settings import load
 from cortex.settings.connections import Connection, update_connections
 from hook_timeouts import PATIENT_CORTEX
@@ -151,7 +152,11 @@ def list_note_pointers(reply: str) -> list[str]:
     return re.findall(r"(?:\n|\\n)- \[([0-9a-f]{8})\b", reply.partition(_NOTES_HEADING)[2])
 
 
+def open_transcript(path: Path) -> OpenedSession:
+    return open_session(load(flags={}, cwd=path.parent), path, project="work")
+
+
 def read_session_log(path: Path) -> session_log.SessionLog:
     log = session_log.SessionLog()
-    session_log.add_session(log, session_log.read_session(path))
+    session_log.add_session(log, open_transcript(path))
     return log

@@ -12,8 +12,7 @@ import pytest
 from homes import Home, read_session_log
 
 from cortex.base import token_count
-from cortex.sessions import session_summary
-from cortex.sessions.transcripts import session_log
+from cortex.sessions import session_log, session_summary
 
 COMMIT = "[main 1a2b3c4] Count blank lines\n 1 file changed"
 ANSWER = "They count now: the parser took them for comments."

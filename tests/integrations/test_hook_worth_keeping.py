@@ -9,8 +9,7 @@ import pytest
 from homes import Home, read_session_log
 
 from cortex.importers import private_text
-from cortex.sessions import session_summary
-from cortex.sessions.transcripts import session_log
+from cortex.sessions import session_log, session_summary
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 
@@ -178,7 +177,7 @@ def test_reading_ends_when_a_long_transcript_is_emptied_meanwhile(
 ) -> None:
     path = tmp_path / "transcript.jsonl"
     path.write_text(json.dumps(make_prompt("Why does it fail?")) + "\n")
-    os.truncate(path, 2 * session_log.HOOK_TRANSCRIPT_BYTES_MAX)
+    os.truncate(path, 2 * opening.HOOK_TRANSCRIPT_BYTES_MAX)
 
     def empty_file(prompt: str) -> str:
         os.truncate(path, 0)

@@ -19,10 +19,9 @@ from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import find_transcripts, is_turned_off
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.user_turns import read_session
-from cortex.sessions import keeping
+from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.lines import READ_ERRORS
-from cortex.sessions.transcripts.model import ParsedSession, TurnStep
-from cortex.sessions.transcripts.screen import SessionScreen
+from cortex.sessions.transcripts.model import TurnStep
 
 ERROR_SESSIONS_MIN = 3
 # An exit code must confirm the error in this many of them.
@@ -89,9 +88,9 @@ class _SessionAudit:
         settings = target.settings
         for file in files:
             try:
-                session = read_session(file, search, partial(reduce_step, file.client, {}))
-                if not (session.is_subagent or is_turned_off(session, file, notes)):
-                    self._add_session(keeping.hide_paused(settings, keeping.hide_forgotten(settings, session)))
+                session = read_session(settings, file, search, partial(reduce_step, file.client, {}))
+                if not (session.is_subagent or is_turned_off(session, notes)):
+                    self._add_session(session)
                     if session.damaged_lines or session.lacks_history or session.is_truncated:
                         notes.append(f"left out part of {file.path}: it is damaged, incomplete or too long")
             except (*READ_ERRORS, CortexError) as error:
@@ -105,17 +104,17 @@ class _SessionAudit:
         count = len(self._last_runs)
         return SessionErrors(sessions=count, since=self._since, errors=errors, problems=search.problems, notes=notes)
 
-    def _add_session(self, session: ParsedSession) -> None:
-        screen = SessionScreen([session])
+    def _add_session(self, session: OpenedSession) -> None:
+        screen = session.screen
         self._secrets |= screen.secrets.kinds
         # An agent can paraphrase private text in a command, or pass it to a later session in a plan or a summary.
         is_private = bool(screen.private_parts) or screen.is_blind or screen.secrets.is_incomplete
-        prompts = [turn.prompt for turn in session.turns if turn.prompt]
+        prompts = [prompt for turn in session.turns if (prompt := (turn.original or turn).prompt)]
         is_continued = session.has_foreign_context or any(prompt.is_handover for prompt in prompts)
         self._has_private_text |= is_private
         is_quotable = not (is_private or (is_continued and self._has_private_text))
         steps: list[TurnStep] = []
-        for turn in session.surviving_turns:
+        for turn in session.turns:
             if turn.prompt is None or turn.prompt.key not in self._seen_turns:  # a fork copies its parent's turns
                 steps += turn.steps
         self._seen_turns |= {prompt.key for prompt in prompts if prompt.key}

@@ -21,7 +21,8 @@ from cortex.memory.projects.project_location import locate_project
 from cortex.memory.sessions import turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import embed_turns
-from cortex.sessions import keeping, spoken
+from cortex.sessions import keeping
+from cortex.sessions.opening import MESSAGES, open_session
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.settings import Settings, off_switch, unkept
@@ -95,9 +96,9 @@ async def _keep_files(ctx: Context, settings: Settings, files: list[TranscriptFi
     for done, file in enumerate(files):
         ctx.progress(done, len(files), f"reading the sessions of {file.client}")
         try:
-            session = spoken.read_transcript(file.path)
+            session = open_session(settings, file.path, MESSAGES, project=ctx.caller.project)
             session.id = session.id or file.path.stem
-            if keeping.is_excluded(settings, session) or off_switch.find_origin(file.folder) is not None:
+            if session.is_off or session.is_subagent or off_switch.find_origin(file.folder) is not None:
                 continue
         except (*READ_ERRORS, CortexError) as error:
             history.problems.append(describe_failure(file.path, error))

@@ -1,28 +1,27 @@
 """The text with which one session takes over from another. It is written from the transcript, and never stored."""
 
-import math
 import os
 import re
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex import settings
 from cortex.base import fences, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
 from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.importers.private_text import strip_wrappers
 from cortex.memory.sessions.recent_sessions import RecentSession
-from cortex.sessions import tasks, unfinished
+from cortex.sessions import session_log, tasks, unfinished
+from cortex.sessions.opening import OpenedSession, open_recent
 from cortex.sessions.screen import TextScreen
+from cortex.sessions.session_log import SessionLog
 from cortex.sessions.tasks import StatedTask
-from cortex.sessions.transcripts import cues, session_log
+from cortex.sessions.transcripts import cues
 from cortex.sessions.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps
-from cortex.sessions.transcripts.session_log import SessionLog
 from cortex.sessions.transcripts.tool_calls import list_written_files
 from cortex.sessions.unfinished import SessionState
-from cortex.settings import off_switch
+from cortex.settings import Settings
 
 HANDOVER_TOKENS = 800
 # A smaller budget has room only for the line that announces the work.
@@ -56,14 +55,18 @@ class _Part(NamedTuple):
     messages: tuple[str, ...] = ()
 
 
-def write_handover(chosen: SessionState, states: list[SessionState], max_tokens: int) -> str:
+def write_handover(settings: Settings, chosen: SessionState, states: list[SessionState], max_tokens: int) -> str:
     """Describe the chosen session within `max_tokens`, and list the other unfinished ones. Raises OSError."""
     by_id = {state.entry.session: state.entry for state in states}
     entries = [*(by_id[earlier] for earlier in chosen.entry.continues if earlier in by_id), chosen.entry]
-    log, screen = _read_sessions(entries)
+    sessions = [open_recent(settings, entry) for entry in entries]
+    log = SessionLog()
+    for session in sessions:
+        session_log.add_session(log, session)
+    screen = TextScreen(log, keeps_candidates=True)
     is_unfinished = chosen.is_cut_off or log.progress.has_steps_left()
     kind = "Unfinished work of" if is_unfinished else "Nothing is known to be unfinished in the latest"
-    remarks = " ".join([_describe_ending(chosen), *_list_doubts(log), _WARNING])
+    remarks = " ".join([_describe_ending(chosen), *_list_doubts(sessions), _WARNING])
     heading = f"{kind} session {chosen.short_id} ({chosen.describe()}). {remarks}"
     parts = [
         _Part("The client's error", screen.read_text(chosen.ending.error), 1),
@@ -76,32 +79,13 @@ def write_handover(chosen: SessionState, states: list[SessionState], max_tokens:
     return token_count.cut("\n".join([heading, *_fit_parts(parts, room), *others]), max_tokens)
 
 
-def _read_sessions(entries: list[RecentSession]) -> tuple[SessionLog, TextScreen]:
-    """Read the transcripts as one session. The screen also knows the turns that are not handed over."""
-    log = SessionLog()
-    for entry in entries:
-        try:
-            session = session_log.read_session(Path(entry.transcript), entry.sensitive_prompts)
-        except (ValueError, RecursionError) as error:
-            raise OSError(f"cannot read {entry.transcript}: {error}") from None
-        # A fork of a session that was turned off has that one's turns.
-        is_off = off_switch.is_marked(settings.home(), [entry.session, *session.parents])
-        session_log.add_session(log, session, since=math.inf if is_off else entry.since)
-    complete = log
-    if any(entry.since for entry in entries):
-        complete = SessionLog()
-        for session in log.sessions:
-            session_log.add_session(complete, session)
-    return log, TextScreen(complete, entries=entries, keeps_candidates=True)
-
-
-def _list_doubts(log: SessionLog) -> Iterator[str]:
-    undone = [turn for session in log.sessions for turn in session.undone_turns if not turn.inherited_from]
+def _list_doubts(sessions: list[OpenedSession]) -> Iterator[str]:
+    undone = [turn for session in sessions for turn in session.rewound_turns if not turn.inherited_from]
     if any(_has_written(step) for step in iter_steps(undone)):
         yield "The user took back turns that changed files, and some of those changes may remain."
-    if any(session.lacks_history for session in log.sessions):
+    if any(session.lacks_history for session in sessions):
         yield "Part of its transcript is missing, so only the user's remaining words are quoted."
-    if not all(session.is_recognized for session in log.sessions):
+    if not all(session.is_recognized for session in sessions):
         yield "The format of its transcript is not recognized."
 
 

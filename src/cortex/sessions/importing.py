@@ -5,6 +5,10 @@ from collections.abc import Iterator
 from datetime import UTC
 from pathlib import Path
 
+from msgspec import structs
+
+from cortex import settings
+from cortex.base.system.invocation import current_folder
 from cortex.errors import Invalid
 from cortex.importers import private_text
 from cortex.importers.chats import codex_history, turns
@@ -13,7 +17,8 @@ from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
 from cortex.importers.json_fields import Line
 from cortex.importers.records import json_records
-from cortex.sessions.transcripts import lines, reading
+from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session
+from cortex.sessions.transcripts import files, lines
 from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
@@ -24,43 +29,46 @@ from cortex.sessions.transcripts.model import (
     TurnStep,
     iter_steps,
 )
-from cortex.sessions.transcripts.screen import SessionScreen
-from cortex.settings import off_switch
+from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
 
 _ADDED_PROMPT = "# AGENTS.md instructions for "
 _ASIDE = "a subagent's message, or text that the client added"
 _SECRET = "a secret, which is replaced by a marker"  # noqa: S105  # nosec B105
 _LACKS_HISTORY = "the session's earlier file is missing, so the answer may quote unknown private text"
+_WITHHELD = {"forgotten": "the turn was forgotten", "paused": "the memory was paused during this turn"}
 _TURNED_OFF = "the setting `hooks` is off for this session"
 
 
 def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     """Yield one item per message. The thread is named by session ID, so a re-import adds only new ones."""
-    reader = reading.SessionReader(lambda step: step if isinstance(step, Prompt | AgentAnswer) else None)
     history: list[tuple[str, Line]] = []
+    others: list[Entry] = []
+    config = settings.load(flags={}, cwd=current_folder())
     try:
-        files = reading.list_files(path)
-        if [file.path for file in files] == [path]:
-            others = list(_read_records(reader, path, options, history))
-        else:
-            reader.add_files(files)
-            others = _list_faults(reader.session)
-        reader.add_ancestors(path)
+        is_split = [file.path for file in files.list_files(path)] != [path]
+        session = open_session(
+            config,
+            path,
+            MESSAGES._replace(keeps_secrets=options.allow_secret),
+            project=settings.get_default_project(config, current_folder()),
+            feed=None if is_split else lambda reader: others.extend(_read_records(reader, path, options, history)),
+        )
     except ValueError as error:
         raise Invalid(f"cannot read the files of the session in {str(path)!r}: {error}", "restore them") from None
-    session = reader.finish()
-    if off_switch.excludes_session(session.id, session.parents, session.folder or reading.find_folder(path)):
+    if session.is_off:
         yield SkippedEntry("the whole file", _TURNED_OFF, loss=False, keys=("",))
         return
+    if is_split:
+        others = _list_faults(session)
     dates = DateReader(options, zone=UTC)
-    yield from _read_threads(session, name, options, dates)
+    yield from _read_threads(session, name, dates)
     yield from others
     yield from codex_history.read_prompts(history, name, dates)
     yield from dates.list_notices()
 
 
 def _read_records(
-    reader: reading.SessionReader, path: Path, options: ReadOptions, history: list[tuple[str, Line]]
+    reader: LineSink, path: Path, options: ReadOptions, history: list[tuple[str, Line]]
 ) -> Iterator[Entry]:
     """Pass a file to the reader, however it was saved. Yield an entry for each record that has no message."""
     is_damaged = False
@@ -99,31 +107,31 @@ def _list_faults(session: ParsedSession) -> list[Entry]:
     return []
 
 
-def _read_threads(session: ParsedSession, name: str, options: ReadOptions, dates: DateReader) -> Iterator[Entry]:
+def _read_threads(session: OpenedSession, name: str, dates: DateReader) -> Iterator[Entry]:
     """Yield the messages. Those that a fork has from its parent's files stay in the parent's thread."""
-    screen = SessionScreen([session])
+    screen = session.screen
     threads: dict[str, list[ChatTurn | Entry]] = defaultdict(list)
     counts: Counter[str] = Counter()
     for turn in session.turns:
-        for step in iter_steps([turn]):
+        for step in iter_steps([turn.original or turn]):
             assert isinstance(step, Prompt | AgentAnswer), "the reader keeps only messages"
-            entries = list(_read_message(step, screen, keeps_secrets=options.allow_secret))
+            entries = list(_read_message(step, screen))
             for message in entries:
                 if isinstance(message, ChatTurn) and not message.is_inserted:
                     message.former_seq = counts[turn.file]
                     counts[turn.file] += 1
-            skipped = Skip(step.where, turns.OTHER_BRANCH, loss=False)
-            threads[turn.inherited_from or session.id] += [skipped] if turn.is_undone else entries
-    # The client's model wrote the title, perhaps from private text or from a prompt that was taken back.
-    title = None if screen.private_parts or screen.is_blind else screen.remove_secrets(session.title)
+            skipped = Skip(step.where, _WITHHELD.get(turn.withheld, turns.OTHER_BRANCH), loss=False)
+            if turn.withheld:
+                # An empty message keeps its number, so that forgetting a turn does not renumber the later ones.
+                messages = (one for one in entries if isinstance(one, ChatTurn) and not turn.is_undone)
+                entries = [structs.replace(one, text="", why_empty=skipped.reason) for one in messages] or [skipped]
+            threads[turn.inherited_from or session.id] += entries
     for session_id, entries in threads.items():
-        thread = ChatThread(f"session:{session_id}" if session_id else name, name, title, session.began or None)
+        thread = ChatThread(f"session:{session_id}" if session_id else name, name, session.title, session.began or None)
         yield from turns.number_turns(entries, thread, dates)
 
 
-def _read_message(
-    step: Prompt | AgentAnswer, screen: SessionScreen, *, keeps_secrets: bool
-) -> Iterator[ChatTurn | Entry]:
+def _read_message(step: Prompt | AgentAnswer, screen: SessionScreen) -> Iterator[ChatTurn | Entry]:
     message = ChatTurn(step.where, "assistant", step.text, step.time or None)
     if isinstance(step, Prompt):
         typed = private_text.strip_client_text(step.text)
@@ -138,11 +146,10 @@ def _read_message(
             message.why_empty = turns.PROGRAM_TEXT
         elif private.strip():
             yield turns.report_private(step.where, typed)
-    if not keeps_secrets and (screened := screen.remove_secrets(message.text)) != message.text:
-        message.text = screened
+    if step.is_screened and REMOVED not in step.text:
         yield Skip(step.where, _SECRET, loss=False)
     is_agents_text = isinstance(step, AgentAnswer) or (step.is_reply and message.is_inserted) or step.is_handover
-    if is_agents_text and screen.may_quote(message.text):
-        message.text = screen.remove_quotes(message.text)
+    if is_agents_text and (screen.may_quote(message.text) or (step.is_screened and REMOVED in step.text)):
+        message.text = screen.remove_quotes(message.text.replace(f" {REMOVED} ", " "))
         yield Skip(step.where, _LACKS_HISTORY if screen.is_blind else turns.PRIVATE, loss=screen.is_blind)
     yield message

@@ -11,8 +11,8 @@ from cortex.memory.episodes.model import (
     read_commit_subjects,
 )
 from cortex.parts import LIST_TOUCHED
+from cortex.sessions.session_log import SessionLog
 from cortex.sessions.session_summary import SessionSummary
-from cortex.sessions.transcripts.session_log import SessionLog
 from cortex.settings import Settings
 
 _ADDRESS_BYTES_MAX = 300

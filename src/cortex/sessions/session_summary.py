@@ -30,8 +30,8 @@ from cortex.memory.sessions.kept_sessions import (
 from cortex.memory.sessions.session_turns import TurnChanges
 from cortex.sessions import tasks
 from cortex.sessions.screen import TextScreen
+from cortex.sessions.session_log import SessionLog, SessionTurn
 from cortex.sessions.transcripts.outcomes import find_causes, find_former_lessons, find_lessons
-from cortex.sessions.transcripts.session_log import SessionLog, SessionTurn
 from cortex.settings.project_detection import find_worktree
 
 # If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.
@@ -112,7 +112,7 @@ def summarize(
 ) -> SessionSummary | None:
     """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
-    Omit private text, and every file, commit and sentence that may quote it. Pass a `screen` to omit forgotten text.
+    Omit private text, and every file, commit and sentence that may quote it.
     A session that states no task gets the `continued_title` of the one that it took over.
     """
     screen = screen or TextScreen(log)
@@ -200,7 +200,7 @@ def _format_unfinished(log: SessionLog, screen: TextScreen, is_cut_off: bool) ->
 def _list_commits(log: SessionLog, screen: TextScreen) -> list[str]:
     commits = [*log.commits.items(), *(("", subject) for subject in log.quiet_commits)]
     return [
-        shorten(f"{digest} {screen.remove_forgotten(screen.remove_secrets(subject))}", EPISODE_COMMIT_CHARS)
+        shorten(f"{digest} {screen.remove_secrets(subject)}", EPISODE_COMMIT_CHARS)
         for digest, subject in commits
         if not (screen.may_quote(subject) or screen.rules.are_quoted_in(subject))
     ]

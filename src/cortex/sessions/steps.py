@@ -37,7 +37,7 @@ async def _drop_undone(call: OperationCall, request: Recall, briefing: Briefing)
         return briefing
     from cortex.sessions import undone  # it parses transcripts, and most recalls do not
 
-    is_stale = await asyncio.to_thread(undone.make_stale_check, rewound)
+    is_stale = await asyncio.to_thread(undone.make_stale_check, call.backend.settings, rewound)
     facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
     return briefings.rebuild_briefing(briefing, facts, (), has_query=bool(request.query))
 
@@ -85,7 +85,9 @@ async def _write_handover(
     room = (request.max_tokens or settings.recall_tokens) - limits.RECALL_TOKENS_MIN - 1
     if room < handover.HANDOVER_TOKENS_MIN:
         return ""
-    text = await asyncio.to_thread(handover.write_handover, chosen, states, min(room, handover.HANDOVER_TOKENS))
+    text = await asyncio.to_thread(
+        handover.write_handover, settings, chosen, states, min(room, handover.HANDOVER_TOKENS)
+    )
     if own is not None:
         await asyncio.to_thread(continuing.record_takeover, settings.home, own.entry.session, chosen)
     return text

@@ -4,7 +4,6 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Protocol
 
 from cortex.importers.private_text import split_private, strip_client_text
@@ -13,12 +12,13 @@ from cortex.memory.model import Fact
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.memory.statements.identity import identify_statement
-from cortex.sessions import tasks
-from cortex.sessions.screen import TextScreen
-from cortex.sessions.transcripts import cues, rules, session_log
+from cortex.sessions import session_log
+from cortex.sessions.opening import open_recent
+from cortex.sessions.transcripts import cues, rules
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, TranscriptTurn, iter_steps, parse_seconds
 from cortex.sessions.transcripts.outcomes import extract_prose
+from cortex.settings import Settings
 
 
 class CapturedFact(Protocol):
@@ -45,9 +45,9 @@ class UndoneTexts:
 
     def __init__(self, session_id: str, session: ParsedSession) -> None:
         self.key = kept_sessions.make_session_key(session_id)
-        self._rules = _map_rules(session.turns)
-        self._undone_prose = _join_explanations(session.undone_turns)
-        self._surviving_prose = _join_explanations(session.surviving_turns) if self._undone_prose else ""
+        self._rules = _map_rules([*session.turns, *session.rewound_turns])
+        self._undone_prose = _join_explanations(session.rewound_turns)
+        self._surviving_prose = _join_explanations(session.turns) if self._undone_prose else ""
 
     def include(self, fact: CapturedFact) -> bool:
         if fact.pinned:
@@ -73,13 +73,13 @@ class UndoneTexts:
         return is_undone and (revision.meta or {}).get(captured.STATED_IN_KEY) == self.key
 
 
-def make_stale_check(entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
+def make_stale_check(settings: Settings, entries: Sequence[RecentSession]) -> Callable[[CapturedFact], bool]:
     """Return a check for the facts that the next save of these rewound sessions will retract or revise."""
     keys = {kept_sessions.make_session_key(entry.session) for entry in entries}
     undone = []
     for entry in entries:
         with suppress(*READ_ERRORS):  # the save reports it
-            session = session_log.read_session(Path(entry.transcript))
+            session = open_recent(settings, entry)
             undone.append((entry, UndoneTexts(entry.session, session)))
 
     def is_stale(fact: CapturedFact) -> bool:
@@ -92,16 +92,6 @@ def make_stale_check(entries: Sequence[RecentSession]) -> Callable[[CapturedFact
         )
 
     return is_stale
-
-
-def read_surviving_title(entry: RecentSession, session: ParsedSession | None = None) -> str:
-    """Return the title of a session's latest task that was not taken back. An unreadable session has none."""
-    log = session_log.SessionLog()
-    with suppress(*READ_ERRORS):
-        session_log.add_session(log, session or session_log.read_session(Path(entry.transcript)), since=entry.since)
-    screen = TextScreen(log, entries=[entry], keeps_candidates=True)
-    stated = (tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt) for prompt in reversed(log.prompts))
-    return next((task.title for task in stated if task), "")
 
 
 def _map_rules(turns: list[TranscriptTurn]) -> dict[str, list[tuple[float, bool]]]:

@@ -13,8 +13,8 @@ from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions.transcripts.endings import SessionEnding, may_have_rewound, read_ending
+from cortex.sessions.transcripts.files import locate_transcript
 from cortex.sessions.transcripts.model import parse_seconds
-from cortex.sessions.transcripts.reading import locate_transcript
 from cortex.settings import Settings
 from cortex.settings.project_detection import find_worktree, read_branch
 
@@ -111,7 +111,7 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
     states = []
     for entry in entries:
         try:
-            active_at, ending = _catch_up(entry)
+            active_at, ending = _catch_up(settings, entry)
         except OSError:  # the transcript or the worktree was deleted
             continue
         is_on_branch = bool(branch) and entry.branch == branch
@@ -120,7 +120,7 @@ def list_states(settings: Settings, project: str, folder: Path | None) -> list[S
     return sorted(states, key=_rank_state, reverse=True)
 
 
-def _catch_up(entry: RecentSession) -> tuple[float, SessionEnding]:
+def _catch_up(settings: Settings, entry: RecentSession) -> tuple[float, SessionEnding]:
     """Add to an entry what happened after its last hook. Return when it was active, and how it ended."""
     path = locate_transcript(Path(entry.transcript)) or Path(entry.transcript)
     active_at = path.stat().st_mtime
@@ -134,10 +134,10 @@ def _catch_up(entry: RecentSession) -> tuple[float, SessionEnding]:
     os.stat(entry.worktree)  # noqa: PTH116
     later_prompts = [offset for offset in entry.unchecked_offsets if offset > entry.title_offset]
     is_title_stale = may_have_rewound(path, later_prompts) if entry.title else entry.has_new_file
-    if is_title_stale and not entry.has_secret:
-        from cortex.sessions import undone  # it parses the transcript, which only a rewind makes necessary
+    if (is_title_stale or entry.is_title_stale) and not entry.has_secret:
+        from cortex.sessions import opening, screen  # only a rewind or a `forget` makes it necessary to read it all
 
-        entry.title = undone.read_surviving_title(entry)
+        entry.title = screen.read_title(opening.open_recent(settings, entry))
     return active_at, ending
 
 

@@ -45,6 +45,10 @@ def list_erasures(home: Path, subjects: Iterable[Subject]) -> list[Period]:
     return _list_periods(home, set(map(_name_subject, subjects)))
 
 
+def overlaps(moments: Iterable[float], periods: list[Period]) -> bool:
+    return any(began <= moment <= ended for moment in moments for began, ended in periods)
+
+
 def mark_session(home: Path, session_id: str) -> None:
     """Keep all of a session out, including its future turns. Raises OSError."""
     if not is_marked(home, [session_id]):

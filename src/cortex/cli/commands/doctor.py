@@ -40,8 +40,9 @@ from cortex.ops.operation import Cli, Operation
 from cortex.ops.private.enable import SHARED_NOTE
 from cortex.ops.sync.repair_clock import RepairClock
 from cortex.retrieval.embed import choose
-from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts import endings
 from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.files import UNRECOGNIZED
 from cortex.settings import Settings, get_default_project, off_switch, project_detection
 from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent
@@ -290,7 +291,7 @@ def _check_transcripts(settings: Settings) -> list[Check]:
         search = TranscriptSearch(settings, get_current_folder(), home, since)
         paths += [file.path for client in ADAPTERS for file in search.find(client)]
         problems += search.problems
-    problems += [f"cannot read {path}: {reading.UNRECOGNIZED}" for path in paths if reading.is_unrecognized(path)]
+    problems += [f"cannot read {path}: {UNRECOGNIZED}" for path in paths if endings.is_unrecognized(path)]
     problems = list(dict.fromkeys(problems))
     if not problems:
         return []

@@ -5,7 +5,7 @@ from collections.abc import MutableMapping, Sequence
 
 from cortex.base import times
 from cortex.base.system import invocation
-from cortex.integrations.hooks import events, recall, save_private
+from cortex.integrations.hooks import events, recall, save_turns
 from cortex.integrations.hooks.save_queue import QueuedConversation
 from cortex.settings import Settings
 
@@ -36,7 +36,7 @@ async def save_chat(settings: Settings, chat: Sequence[tuple[str, str]]) -> None
                 json.dumps({"type": role, "sessionId": _CHAT_SESSION, "timestamp": at, "message": message}), file=file
             )
     queued = QueuedConversation(host="claude-code", session=_CHAT_SESSION, transcript=str(transcript), flags={})
-    await save_private.save_conversation(settings, queued)
+    await save_turns.save_conversation(settings, queued)
 
 
 def run_prompt_hook(settings: Settings, prompt: str) -> str:

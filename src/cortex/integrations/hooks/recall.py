@@ -604,7 +604,7 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
 
     for entry in rewound:
         save_queue.enqueue_again(config.home, save_queue.describe_session(entry, is_abandoned=False))
-    is_stale = undone.make_stale_check(rewound)
+    is_stale = undone.make_stale_check(config, rewound)
     save_queue.start_saving(config.home)
     return [fact for fact in facts if not is_stale(fact)]
 

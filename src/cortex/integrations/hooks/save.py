@@ -27,6 +27,7 @@ from cortex.integrations.hooks import (
     save_private,
     save_queue,
     save_tracking,
+    save_turns,
     sessions,
     tracking,
 )
@@ -53,13 +54,14 @@ from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.sessions import keeping, session_summary
+from cortex.sessions import session_log, session_summary
+from cortex.sessions.opening import OpenedSession, ReportedTurn, open_session
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_episode import describe_episode, uses_code_memory
+from cortex.sessions.session_log import SessionLog
 from cortex.sessions.session_summary import SessionSummary
-from cortex.sessions.transcripts import reading, session_log
-from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, Prompt, TranscriptTurn, iter_steps
-from cortex.sessions.transcripts.session_log import SessionLog
+from cortex.sessions.transcripts.files import UNRECOGNIZED, locate_transcript
+from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings, off_switch
 from cortex.settings.embedder_consent import restrict_embedder
 
@@ -138,7 +140,7 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
     elif isinstance(entry, QueuedCandidate):
         await save_private.save_candidate(config, entry)
     elif isinstance(entry, QueuedConversation):
-        await save_private.save_conversation(config, entry)
+        await save_turns.save_conversation(config, entry)
     elif isinstance(entry, QueuedFolders):
         await save_private.save_folders(config, entry)
     elif isinstance(entry, QueuedStart):
@@ -151,17 +153,18 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
 
 
 async def _save_session(home: Path, config: Settings, session: QueuedSession) -> None:
-    size = measure_file(reading.locate_transcript(Path(session.transcript)) or Path(session.transcript))
-    transcript = _read_transcript(home, session)
-    log = _build_log(session, keeping.hide_paused(config, save_private.hide_forgotten(config, transcript)))
-    if off_switch.is_marked(home, [session.session, *transcript.parents]):
-        off_switch.mark_session(home, session.session)
+    size = measure_file(locate_transcript(Path(session.transcript)) or Path(session.transcript))
+    transcript = _open_transcript(config, session)
+    log = SessionLog()
+    session_log.add_session(log, transcript)
+    if transcript.is_off:
+        if off_switch.is_marked(home, transcript.parents):
+            off_switch.mark_session(home, session.session)
         tracking.drop_session(home, session.session)
         return
     entries = recent_sessions.read_sessions(home)
     entry = recent_sessions.find_session(entries, session.session)
     screen = TextScreen(log)
-    forgotten: list[str] = []
     is_cut_off = save_tracking.is_cut_off(session, entry)
     # The changes of shell commands are unknown, so a run that was cut off at work may have made some.
     has_worked = bool(log.files or log.commits or log.quiet_commits) or (is_cut_off and log.looked)
@@ -169,11 +172,10 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
     try:
         await save_private.retract_undone(config, session.session, transcript)
         if not is_idle and (lessons := session_summary.collect_lessons(log, screen)):
-            forgotten = await save_private.save_lessons(config, session, lessons)
+            await save_private.save_lessons(config, session, lessons)
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
     finally:  # save the episode even if the private database is damaged
-        screen.add_forgotten(forgotten, [entry] if entry else [])
         summary = session_summary.summarize(
             clients.BY_NAME[session.host].title,
             log,
@@ -184,10 +186,10 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
         )
         if summary is not None and not is_idle:
             await _save_episode(home, config, session, log, summary, entry)
-        elif transcript.undone_turns and not transcript.lacks_history:
+        elif any(turn.withheld for turn in transcript.turns) and not transcript.lacks_history:
             await _retract_episode(home, config, session)
     if entry is not None:
-        save_tracking.record_save(home, session, log, size, is_idle=is_idle)
+        save_tracking.record_save(home, session, transcript, log, size, is_idle=is_idle)
     try:
         await save_private.check_shared_lessons(config)
     except CortexError as error:  # the session is saved, and the next one checks again
@@ -285,32 +287,20 @@ def _build_environment(entry: QueueEntry) -> Mapping[str, str]:
     return {name: value for name, value in os.environ.items() if name not in omitted}
 
 
-def _read_transcript(home: Path, session: QueuedSession) -> ParsedSession:
-    transcript = ParsedSession()
-    if session.transcript:
-        entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
-        transcript = session_log.read_session(Path(session.transcript), entry.sensitive_prompts if entry else ())
+def _open_transcript(config: Settings, session: QueuedSession) -> OpenedSession:
+    home = config.home
+    transcript = open_session(
+        config,
+        Path(session.transcript) if session.transcript else None,
+        project=settings.get_default_project(config, Path(session.folder)),
+        session_id=session.session,
+        reported=ReportedTurn(session.prompt, session.answer, session.at or ""),
+    )
     if not transcript.is_recognized:
-        error_log.write_line(home, f"cannot read {session.transcript}: {reading.UNRECOGNIZED}")
+        error_log.write_line(home, f"cannot read {session.transcript}: {UNRECOGNIZED}")
     elif transcript.lacks_history:
         error_log.write_line(home, f"{session.transcript} is saved without its answers: earlier turns are missing")
     return transcript
-
-
-def _build_log(session: QueuedSession, transcript: ParsedSession) -> SessionLog:
-    """Describe a transcript's work. If the client keeps none, use the prompt and answer from the hook event."""
-    log = SessionLog()
-    session_log.add_session(log, transcript)
-    # The user may have taken the event's turn back while it waited in the queue, or have begun it during a pause.
-    steps = iter_steps(transcript.undone_turns)
-    undone = {step.text.strip() for step in steps if isinstance(step, Prompt | AgentAnswer)}
-    if session.prompt and not log.prompts and session.prompt.strip() not in undone:
-        prompt = Prompt(text=session.prompt)
-        transcript.turns.append(TranscriptTurn(prompt=prompt, steps=[]))
-        log.add_step(prompt)
-    if session.answer and session.answer.strip() not in undone:
-        log.add_answer(session.answer)
-    return log
 
 
 def _build_episode_fact(session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None) -> StoreFact:

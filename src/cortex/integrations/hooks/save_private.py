@@ -19,10 +19,8 @@ from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, sessions
-from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS
 from cortex.integrations.hooks.save_queue import (
     QueuedCandidate,
-    QueuedConversation,
     QueuedFolders,
     QueuedRule,
     QueuedSession,
@@ -41,15 +39,15 @@ from cortex.ops.facts.retract_many import FactsRetracted
 from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
-from cortex.sessions import keeping, session_summary, spoken, undone
+from cortex.sessions import session_summary, undone
 from cortex.sessions.session_summary import Lesson, SessionSummary
 from cortex.sessions.transcripts import rules
 from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings
 
 
-async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> list[str]:
-    """Store the new lessons, up to the session's limit. Return the lessons that were erased with `forget`."""
+async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
+    """Store the new lessons, up to the session's limit."""
     with sessions.open_session_state(config.home, session.session) as state:
         limit = session_summary.SESSION_LESSONS_MAX - state.lessons
     async with _open(config) as ctx:
@@ -59,12 +57,8 @@ async def save_lessons(config: Settings, session: QueuedSession, lessons: list[L
         stored = await capturing.store_lessons(ctx, facts, limit)
         new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
         activity.record_capture(config, session.host, session.session, ctx.caller.project, new)
-        forgotten = await ctx.database.read(
-            lambda tx: [one.text for one in lessons if captured.is_forgotten_lesson(tx, ctx.caller.project, one.text)]
-        )
     with sessions.open_session_state(config.home, session.session) as state:
         state.lessons += stored
-    return forgotten
 
 
 def _build_lesson_fact(session: QueuedSession, lesson: Lesson) -> NewFact:
@@ -105,15 +99,6 @@ def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> Sessio
     return summary if quotes is None else convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
 
 
-def hide_forgotten(config: Settings, session: ParsedSession) -> ParsedSession:
-    """Keep forgotten turns out of a session's episode. It is saved even if the private database is damaged."""
-    try:
-        return keeping.hide_forgotten(config, session)
-    except CortexError as error:
-        error_log.write_line(config.home, f"cannot check for forgotten turns: {error.message}")
-        return session
-
-
 def takes_episode(config: Settings, fact_id: str | None) -> bool:
     """Check whether the private database has this episode. Without an id, check whether it takes the new ones."""
     if not private_record.has_content(config.private_db):
@@ -145,7 +130,7 @@ async def place_episodes(config: Settings) -> None:
 
 async def retract_undone(config: Settings, session_id: str, session: ParsedSession) -> None:
     """Take back what undone turns stated. A restated rule gets its former date, and a pinned or changed fact stays."""
-    if not (session.undone_turns and private_record.has_content(config.private_db)):
+    if not (session.rewound_turns and private_record.has_content(config.private_db)):
         return
     texts = undone.UndoneTexts(session_id, session)
     retracted = []
@@ -164,19 +149,6 @@ async def retract_undone(config: Settings, session_id: str, session: ParsedSessi
 
 def _name_origin(session_id: str) -> dict[str, Any] | None:
     return {captured.STATED_IN_KEY: kept_sessions.make_session_key(session_id)} if session_id else None
-
-
-async def save_conversation(config: Settings, queued: QueuedConversation) -> None:
-    """Keep the turns that a session's transcript has gained. Raises one of `lines.READ_ERRORS`."""
-    session = spoken.read_transcript(Path(queued.transcript))
-    session.id = queued.session
-    if not session.turns or keeping.is_excluded(config, session):
-        return
-    async with _open(config) as ctx:
-        await keeping.keep_session(
-            ctx, config, session, queued.host, lists_all_turns=queued.host in DELETES_UNDONE_TURNS
-        )
-        await keeping.erase_outdated(ctx)
 
 
 async def save_rule(config: Settings, rule: QueuedRule) -> None:

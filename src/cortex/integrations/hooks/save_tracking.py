@@ -8,10 +8,11 @@ from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.save_queue import QueuedSession
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
-from cortex.sessions import undone, unfinished
+from cortex.sessions import unfinished
+from cortex.sessions.opening import OpenedSession
+from cortex.sessions.session_log import SessionLog
 from cortex.sessions.transcripts.endings import read_ending
-from cortex.sessions.transcripts.reading import locate_transcript
-from cortex.sessions.transcripts.session_log import SessionLog
+from cortex.sessions.transcripts.files import locate_transcript
 
 
 def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:
@@ -24,21 +25,23 @@ def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:
     return False
 
 
-def record_save(home: Path, session: QueuedSession, log: SessionLog, size: int, *, is_idle: bool) -> None:
+def record_save(
+    home: Path, session: QueuedSession, transcript: OpenedSession, log: SessionLog, size: int, *, is_idle: bool
+) -> None:
     """Record a save of the transcript's first `size` bytes. Queue the earlier sessions that never ended."""
     with recent_sessions.change_sessions(home) as entries:
         own = recent_sessions.find_session(entries, session.session)
         if own is None:
             return
-        transcript = log.sessions[0]
         may_have_rewound = bool(own.unchecked_offsets) or len({turn.file for turn in transcript.turns}) > 1
         own.saved_bytes = size
         own.is_idle = is_idle
         own.has_new_file = own.has_new_file and own.transcript != session.transcript
         own.unchecked_offsets = [offset for offset in own.unchecked_offsets if offset >= size]
         # Its title may be that of an undone prompt. A prompt that came after the transcript was read has set it.
-        if may_have_rewound and transcript.undone_turns and not (own.has_secret or own.unchecked_offsets):
-            own.title = undone.read_surviving_title(own, transcript)
+        if may_have_rewound and transcript.rewound_turns and not (own.has_secret or own.unchecked_offsets):
+            own.title = ""
+            own.is_title_stale = True
         own.has_steps_left = log.progress.has_steps_left()
         # The time after which it certainly changed files, if it did.
         changed_after = own.began_at if log.files or log.commits or log.quiet_commits else 0

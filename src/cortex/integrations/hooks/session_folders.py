@@ -69,11 +69,14 @@ def _has_written_in_repository(event: Event) -> bool:
     root = project_detection.find_repository_root(event.folder, home=_find_home())
     if root is None or not event.transcript:
         return False
-    from cortex.sessions.transcripts import endings, session_log  # few sessions visit another repository
+    from cortex.sessions import session_log
+    from cortex.sessions.transcripts import endings, model  # few sessions visit another repository
 
     log = session_log.SessionLog()
     with suppress(OSError):  # the client keeps no transcript
-        session_log.add_session(log, endings.read_latest(Path(event.transcript), _WRITES_BYTES))
+        latest = endings.read_latest(Path(event.transcript), _WRITES_BYTES)
+        for step in model.iter_steps([turn for turn in latest.turns if not turn.is_undone]):
+            log.add_step(step)
     # A relative path may date from before the `cd`.
     folders = {Path(name).parent for name in log.files if Path(name).is_absolute()}
     return any(project_detection.find_repository_root(folder, home=_find_home()) == root for folder in folders)

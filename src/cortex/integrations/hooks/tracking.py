@@ -99,6 +99,7 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
         if title or has_secret:  # This prompt may reveal that a word of the earlier title is a secret.
             entry.title = "" if entry.has_secret else title
             entry.title_offset = offset
+            entry.is_title_stale = False
         entry.has_secret = entry.has_secret or has_secret
 
 

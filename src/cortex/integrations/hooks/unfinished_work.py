@@ -44,7 +44,7 @@ def hand_over(event: Event, config: Settings) -> list[str]:
     budget = min(config.recall_tokens, handover.HANDOVER_TOKENS)
     if chosen is None or budget < handover.HANDOVER_TOKENS_MIN:
         return []
-    text = handover.write_handover(chosen, states, budget)
+    text = handover.write_handover(config, chosen, states, budget)
     continuing.record_takeover(config.home, event.session, chosen)
     activity.record_reply(config, event, project, "prompt", text)
     return [text]

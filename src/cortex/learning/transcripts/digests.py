@@ -11,13 +11,13 @@ from cortex.learning.model import Digests, SessionDigest, UserTurn
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.learning.transcripts.paste_records import read_paste_history
 from cortex.learning.transcripts.screening import screen_again
-from cortex.learning.transcripts.user_turns import TurnDigester, read_session
+from cortex.learning.transcripts.user_turns import TurnDigester, read_session, reduce_step
 from cortex.memory.activity.keeping import is_recording
 from cortex.memory.activity.record import ActivityRecord
-from cortex.sessions import keeping
+from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.sessions.transcripts.model import ParsedSession
-from cortex.settings import Settings, off_switch
+from cortex.settings import Settings
 from cortex.settings.project_detection import find_user_home
 from cortex.settings.settings import get_default_project
 
@@ -99,8 +99,8 @@ def _read_files(
     pastes = _read_pastes(search, files, digests)
     for file in files:
         try:
-            session = keeping.hide_forgotten(settings, read_session(file, search))
-            if session.is_subagent or is_turned_off(session, file, digests.notes):
+            session = read_session(settings, file, search, reduce_step)
+            if session.is_subagent or is_turned_off(session, digests.notes):
                 continue
             digester = TurnDigester(session, file, search, pastes.get(session.id, ()), is_wanted, secrets)
             room = DIGEST_TURNS_MAX - len(seen)
@@ -145,11 +145,10 @@ def _read_pastes(
     return {}
 
 
-def is_turned_off(session: ParsedSession, file: TranscriptFile, notes: list[str]) -> bool:
-    is_off = off_switch.excludes_session(session.id, session.parents, str(file.folder))
-    if is_off and _OFF_NOTE not in notes:
+def is_turned_off(session: OpenedSession, notes: list[str]) -> bool:
+    if session.is_off and _OFF_NOTE not in notes:
         notes.append(_OFF_NOTE)
-    return is_off
+    return session.is_off
 
 
 def _report_gaps(

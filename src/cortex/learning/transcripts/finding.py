@@ -11,9 +11,10 @@ from cortex.base.system import files
 from cortex.base.system.client_folders import locate_client_folders
 from cortex.errors import Unavailable
 from cortex.learning.transcripts.project_folders import ProjectFolders
-from cortex.sessions.transcripts import reading
+from cortex.sessions.transcripts import endings
 from cortex.sessions.transcripts.clients import ADAPTERS
-from cortex.sessions.transcripts.clients.adapter import SessionPart, TranscriptGroup
+from cortex.sessions.transcripts.clients.adapter import TranscriptGroup
+from cortex.sessions.transcripts.files import list_folder
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.settings import Settings
 from cortex.settings.project_detection import GIT_POINTER_BYTES_MAX
@@ -68,7 +69,7 @@ class TranscriptSearch:
         if (folder, pattern) not in self._listings:
             self._listings[folder, pattern] = []
             try:
-                self._listings[folder, pattern] = reading.list_folder(folder, pattern)
+                self._listings[folder, pattern] = list_folder(folder, pattern)
             except OSError as error:
                 self.problems.append(describe_failure(folder, error))
         return self._listings[folder, pattern]
@@ -95,7 +96,7 @@ class TranscriptSearch:
                 if not stat.S_ISREG(status.st_mode):
                     self.problems.append(f"cannot read {path}: it is not a regular file")
                     continue
-                header = reading.read_header(path, needs_folder=folder is None)
+                header = endings.read_header(path, needs_folder=folder is None)
             except READ_ERRORS as error:
                 self.problems.append(describe_failure(path, error))
                 continue
@@ -111,11 +112,8 @@ class TranscriptSearch:
 
 def read_codex_provider(codex: Path, thread: str) -> str:
     """Return the latest provider of a conversation in Codex's folder, or "" if no transcript records it."""
-    reader = reading.SessionReader(lambda _step: None)
-    for path in sorted(codex.glob("sessions/*/*/*/*.jsonl")):
-        if thread in path.stem:
-            try:
-                reader.add_files([SessionPart(path)])
-            except READ_ERRORS as error:
-                raise Unavailable(describe_failure(path, error)) from None
-    return reader.session.provider
+    paths = [path for path in sorted(codex.glob("sessions/*/*/*/*.jsonl")) if thread in path.stem]
+    try:
+        return endings.read_provider(paths)
+    except READ_ERRORS as error:
+        raise Unavailable(describe_failure(paths[-1], error)) from None

@@ -16,12 +16,12 @@ from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch
 from cortex.learning.transcripts.paste_records import mark_displayed_pastes
 from cortex.learning.transcripts.pastes import PromptPart, doubt_parts, split_prompt
 from cortex.learning.transcripts.shortening import shorten_answer, shorten_prompt
-from cortex.sessions.transcripts import reading
+from cortex.sessions.opening import Detail, OpenedSession, open_session
+from cortex.sessions.transcripts.files import UNRECOGNIZED
 from cortex.sessions.transcripts.lines import OMITTED
 from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
-    ParsedSession,
     Prompt,
     ToolCall,
     TranscriptTurn,
@@ -29,33 +29,37 @@ from cortex.sessions.transcripts.model import (
     WrittenFiles,
 )
 from cortex.sessions.transcripts.outcomes import extract_prose
-from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
+from cortex.sessions.transcripts.screen import PRIVATE_CHARS_MAX, REMOVED, SessionScreen
 from cortex.sessions.transcripts.tool_calls import list_written_files
+from cortex.settings import Settings, off_switch
+from cortex.settings.settings import get_default_project
 
 # The prompts and answers of one session that are held in memory. The rest of the session is left out.
 SESSION_TEXT_CHARS_MAX = 16 << 20
-# After this much private text, the rest of a session is left out, because each part slows the screen down.
-SESSION_PRIVATE_CHARS_MAX = 100_000
 # The history and the transcript record a prompt within this time, unless it was queued.
 _HISTORY_LAG_MS = 2_000
 
 
 def read_session(
-    file: TranscriptFile, search: TranscriptSearch, keep: reading.StepFilter | None = None
-) -> ParsedSession:
-    """Read a session, by default without its tools' input and output. Raises one of READ_ERRORS."""
-    reader = reading.SessionReader(keep or _reduce_step, max_chars=SESSION_TEXT_CHARS_MAX)
-    reader.add_files(reading.list_files(file.path, search.list_folder))
-    reader.add_ancestors(file.path, search.list_folder)
-    session = reader.finish()
-    # A file that was moved or copied is resumed under its name.
-    session.id = file.path.stem if file.client == "claude-code" else session.id
+    settings: Settings, file: TranscriptFile, search: TranscriptSearch, keep: Callable[[TurnStep], TurnStep | None]
+) -> OpenedSession:
+    """Open a session with the steps that `keep` returns. Raises one of READ_ERRORS, or a CortexError."""
+    session = open_session(
+        settings,
+        file.path,
+        Detail(keep, max_chars=SESSION_TEXT_CHARS_MAX),
+        project=get_default_project(settings, file.folder),
+        # A file that was moved or copied is resumed under its name.
+        session_id=file.path.stem if file.client == "claude-code" else "",
+        list_entries=search.list_folder,
+    )
+    session.is_off = session.is_off or off_switch.find_origin(file.folder) is not None
     if not (session.is_subagent or (session.id and session.is_recognized)):
-        raise ValueError(reading.UNRECOGNIZED)
+        raise ValueError(UNRECOGNIZED)
     return session
 
 
-def _reduce_step(step: TurnStep) -> TurnStep | None:
+def reduce_step(step: TurnStep) -> TurnStep | None:
     """Keep the messages, the names of written files, and a trace of the calls that run `cortex learn`."""
     if isinstance(step, ToolCall):
         if user_text.runs_learn(step):
@@ -72,14 +76,15 @@ class TurnDigester:
 
     def __init__(
         self,
-        session: ParsedSession,
+        session: OpenedSession,
         file: TranscriptFile,
         search: TranscriptSearch,
         pastes: Sequence[tuple[int, str]],
         is_wanted: Callable[[str, str], bool],
         secrets: Mapping[str, str],
     ) -> None:
-        self.screen = SessionScreen([session], secrets)
+        self.screen = SessionScreen(known_secrets=secrets)
+        self.screen.add_screen(session.screen)
         self.has_oversized_messages = session.has_oversized_lines
         self.has_too_much_private_text = False
         self._session = session
@@ -98,9 +103,9 @@ class TurnDigester:
         """Yield the surviving turns that are wanted. Raises ValueError."""
         has_prompt = False
         for turn in _join_chosen_options(self._session.turns):
-            if turn.prompt is not None:
-                self._note_prompt(turn.prompt, is_first=not has_prompt)
-                has_prompt = has_prompt or turn.prompt.sender != "client"
+            if seen := (turn.original or turn).prompt:
+                self._note_prompt(seen, is_first=not has_prompt)
+                has_prompt = has_prompt or seen.sender != "client"
             if self.has_too_much_private_text:
                 return
             folder = Path(turn.prompt.folder if turn.prompt else "")
@@ -108,18 +113,18 @@ class TurnDigester:
                 folder / path for step in turn.steps if isinstance(step, WrittenFiles) for path in step.paths
             ]
             answer = self._find_answer(turn)
-            if turn.prompt is not None and not turn.is_undone and (digest := self._digest(turn, turn.prompt, answer)):
+            if turn.prompt is not None and (digest := self._digest(turn, turn.prompt, answer)):
                 self._ids.add(digest.id)
                 yield digest
 
     def _note_prompt(self, prompt: Prompt, *, is_first: bool) -> None:
-        private = split_private(prompt.text)[1].strip()
-        self._private_chars += len(private)
-        self.has_too_much_private_text = self._private_chars > SESSION_PRIVATE_CHARS_MAX
+        private_chars = prompt.private_chars or len(split_private(prompt.text)[1].strip())
+        self._private_chars += private_chars
+        self.has_too_much_private_text = self._private_chars > PRIVATE_CHARS_MAX
         is_oversized = _is_oversized(prompt)
         self.has_oversized_messages |= is_oversized
         # A first prompt that an agent wrote may carry private text of another session.
-        self._hides_answers |= bool(private) or is_oversized or (is_first and prompt.is_handover)
+        self._hides_answers |= private_chars > 0 or is_oversized or (is_first and prompt.is_handover)
 
     def _find_answer(self, turn: TranscriptTurn) -> str:
         """Return the last answer that the agent gave before it may have seen private text."""
@@ -175,7 +180,7 @@ def _join_chosen_options(turns: list[TranscriptTurn]) -> list[TranscriptTurn]:
     joined: list[TranscriptTurn] = []
     for turn in turns:
         is_choice = turn.prompt is not None and turn.prompt.is_reply and not turn.prompt.own_words
-        if is_choice and joined and joined[-1].is_undone == turn.is_undone:
+        if is_choice and joined and not joined[-1].withheld:
             joined[-1] = replace(joined[-1], steps=[*joined[-1].steps, *turn.steps])
         else:
             joined.append(turn)

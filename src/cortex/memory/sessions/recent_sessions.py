@@ -60,6 +60,8 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     has_new_file: bool = False
     # The title of its latest task. It stays empty after a prompt with a secret, which later prompts may repeat.
     title: str = ""
+    # True if a `forget` has dropped the title, which must then be read from the transcript.
+    is_title_stale: bool = False
     has_secret: bool = False
     # The checksums of its prompts with a secret or private text, if its client deletes undone turns.
     sensitive_prompts: set[int] = set()

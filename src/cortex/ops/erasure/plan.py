@@ -187,9 +187,9 @@ def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[s
 
 def _mentions(entry: RecentSession, text: str) -> bool:
     """Check whether a session's title or one of its files has a text, in any case."""
-    from cortex.sessions.transcripts import reading  # few erasures select by text
+    from cortex.sessions.transcripts import files  # few erasures select by text
 
-    return text.casefold() in entry.title.casefold() or reading.contains_text(Path(entry.transcript), text)
+    return text.casefold() in entry.title.casefold() or files.contains_text(Path(entry.transcript), text)
 
 
 async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Store, BulkErasure]]:

@@ -1,4 +1,4 @@
-"""Questions about a session's latest turns. Hooks ask them, so they read only a small part of the transcript."""
+"""Questions about the two ends of a transcript. They read only a small part of it, and none of its text is stored."""
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -8,6 +8,8 @@ from typing import Literal, NamedTuple
 
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.clients.adapter import SessionPart
+from cortex.sessions.transcripts.files import UNRECOGNIZED, locate_transcript
 from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
@@ -17,7 +19,7 @@ from cortex.sessions.transcripts.model import (
     ToolResult,
     TurnStep,
 )
-from cortex.sessions.transcripts.reading import SessionReader, locate_transcript
+from cortex.sessions.transcripts.reading import SessionReader
 
 ENDING_BYTES = 256 << 10
 # The lines before a prompt in which its parent is expected. If it is not there, the prompt may follow a rewind.
@@ -108,7 +110,7 @@ def _follows_rewind(path: Path, offset: int) -> bool:
         if has_prompt and any(isinstance(step, AgentAnswer | ToolCall) for step in steps):
             break
     session = reader.finish()
-    return session.has_gap or bool(session.undone_turns)
+    return session.has_gap or any(turn.is_undone for turn in session.turns)
 
 
 def read_latest(path: Path, max_bytes: int = _BEFORE_PROMPT_BYTES) -> ParsedSession:
@@ -129,3 +131,41 @@ def is_scripted_run(client: str, transcript: str, environ: Mapping[str, str]) ->
     with suppress(OSError):  # the client keeps no transcript
         return read_latest(Path(transcript)).is_scripted
     return False
+
+
+def read_header(path: Path, *, needs_folder: bool = True) -> ParsedSession | None:
+    """Read a transcript up to the folder in which it began. Return None if it holds no conversation.
+
+    Raises one of `lines.READ_ERRORS`, also for an unknown format.
+    """
+    reader = SessionReader()
+    for record in lines.read_records(path):
+        if record.line is None:
+            reader.note_fault(record)
+            continue
+        reader.parse_line(record.line)
+        if reader.session.folder or not needs_folder:
+            return reader.session
+    if reader.has_messages:
+        raise ValueError(UNRECOGNIZED)
+    return None
+
+
+def is_unrecognized(path: Path) -> bool:
+    """Check whether a transcript has content, but no prompt that an adapter can read."""
+    reader = SessionReader()
+    with suppress(*lines.READ_ERRORS):
+        for record in lines.read_records(path):
+            if record.line is None:
+                reader.note_fault(record)
+            elif any(isinstance(step, Prompt) for step in reader.parse_line(record.line)):
+                break
+    return not reader.finish().is_recognized
+
+
+def read_provider(paths: list[Path]) -> str:
+    """Return the latest provider that these files of a session name. Raises one of `lines.READ_ERRORS`."""
+    reader = SessionReader(lambda _step: None)
+    for path in paths:
+        reader.add_files([SessionPart(path)])
+    return reader.session.provider

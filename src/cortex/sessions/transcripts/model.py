@@ -10,6 +10,8 @@ from cortex.errors import Invalid
 
 # The client also writes in the user's name, for example to report that a background task has ended.
 type Sender = Literal["person", "script", "client"]
+# Why a turn stays out of the memory. Only "rewound" is a guess.
+type Reason = Literal["", "off", "forgotten", "paused", "rewound"]
 
 
 class Branch(Struct):
@@ -45,6 +47,9 @@ class Prompt(TurnStep, kw_only=True):
     is_goal: bool = False
     # True if it was typed during a turn, and the client recorded only how it was queued.
     is_only_queued: bool = False
+    # `open_session` sets the length of its private parts, and whether it lost a secret.
+    private_chars: int = 0
+    is_screened: bool = False
 
 
 class AgentAnswer(TurnStep, kw_only=True):
@@ -52,6 +57,8 @@ class AgentAnswer(TurnStep, kw_only=True):
 
     text: str
     kind: Literal["final", "remark", "unknown"] = "unknown"
+    # True if `open_session` removed a secret, or what may quote private text.
+    is_screened: bool = False
 
 
 class ToolCall(TurnStep, kw_only=True):
@@ -91,6 +98,10 @@ class TranscriptTurn(Struct, kw_only=True):
     file: str = ""
     # The id of the session from whose files a fork has this turn.
     inherited_from: str = ""
+    # `open_session` sets the rest. It empties a withheld turn, whose `original` may be compared but never used.
+    id: str = ""
+    withheld: Reason = ""
+    original: TranscriptTurn | None = None
 
 
 class ParsedSession(Struct, kw_only=True):
@@ -124,14 +135,13 @@ class ParsedSession(Struct, kw_only=True):
     has_foreign_context: bool = False
     # True if a prompt continues from a line that was not read.
     has_gap: bool = False
+    # True if its only prompt is from a hook's event.
+    is_reported: bool = False
 
     @property
-    def surviving_turns(self) -> list[TranscriptTurn]:
-        return [turn for turn in self.turns if not turn.is_undone]
-
-    @property
-    def undone_turns(self) -> list[TranscriptTurn]:
-        return [turn for turn in self.turns if turn.is_undone]
+    def rewound_turns(self) -> list[TranscriptTurn]:
+        """The originals of an opened session's rewound turns."""
+        return [turn.original for turn in self.turns if turn.original and turn.withheld == "rewound"]
 
 
 def iter_steps(turns: list[TranscriptTurn]) -> Iterator[TurnStep]:

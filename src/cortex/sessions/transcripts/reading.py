@@ -1,18 +1,16 @@
-"""Reads a session's files with the adapter of its client, and groups their steps into turns."""
+"""Reads a session's files with the adapter of its client, and groups their steps into turns.
 
-import os
+Its text is raw. Only `sessions.opening` and `endings` may import it.
+"""
+
 from collections.abc import Callable
-from contextlib import suppress
-from fnmatch import fnmatch
 from pathlib import Path
 
-import msgspec
-
-from cortex.base.system.files import read_start
 from cortex.importers.json_fields import Line, get_text
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, SessionPart
+from cortex.sessions.transcripts.files import list_folder
 from cortex.sessions.transcripts.model import (
     AgentAnswer,
     Branch,
@@ -23,30 +21,18 @@ from cortex.sessions.transcripts.model import (
     TurnStep,
 )
 
-UNRECOGNIZED = "its format is not recognized"
 # A session that the user closed at once has fewer lines. A longer file without a prompt has an unknown format.
 _EMPTY_SESSION_LINES = 20
 # The start of a long transcript that is read in detail, besides its end.
 _HEAD_BYTES = 256 << 10
 _DAMAGED_LINES_MAX = 100
 _ANCESTORS_MAX = 100
-_MARKER_BYTES_MAX = 16 << 10
-_SEARCHED_LINE_BYTES = 16 << 20
 
 # Returns the step to keep in place of this one, or None.
 type StepFilter = Callable[[TurnStep], TurnStep | None]
 
 _UNDONE = Branch(is_undone=True)
 _ONLY_FILE = SessionPart(Path())
-
-
-def list_folder(folder: Path, pattern: str) -> list[Path]:
-    """Return the entries of a folder whose names match. Raises OSError, unless the folder is missing."""
-    try:
-        names = os.listdir(folder)  # noqa: PTH208
-    except FileNotFoundError, NotADirectoryError:
-        return []
-    return [folder / name for name in sorted(names) if pattern == "*" or fnmatch(name, pattern)]
 
 
 class SessionReader:
@@ -201,65 +187,3 @@ class SessionReader:
         if (kept := self._keep(step)) is not None:
             self._steps.append((kept, file))
             self._chars += len(kept.text) if isinstance(kept, Prompt | AgentAnswer) else 0
-
-
-def list_files(path: Path, list_entries: ListFolder = list_folder) -> list[SessionPart]:
-    """List the files of a transcript's session, oldest first. Raises one of `lines.READ_ERRORS`."""
-    listings = (adapter.list_files(path, list_entries) for adapter in ADAPTERS.values())
-    return next(filter(None, listings), [SessionPart(path)])
-
-
-def locate_transcript(path: Path) -> Path | None:
-    """Return a transcript's present path, or None if it was deleted or never written. Raises OSError."""
-    if path.is_file():
-        return path
-    return next(filter(None, (adapter.find_moved(path, list_folder) for adapter in ADAPTERS.values())), None)
-
-
-def find_folder(path: Path) -> str:
-    """Return the folder that a client records next to a transcript instead of in it, or "". Raises OSError."""
-    markers = (adapter.locate_folder_marker(path) for adapter in ADAPTERS.values())
-    marker = next((marker for marker in markers if marker and marker.is_file()), None)
-    return os.fsdecode(read_start(marker, _MARKER_BYTES_MAX)).strip() if marker else ""
-
-
-def read_header(path: Path, *, needs_folder: bool = True) -> ParsedSession | None:
-    """Read a transcript up to the folder in which it began. Return None if it holds no conversation.
-
-    Raises one of `lines.READ_ERRORS`, also for an unknown format.
-    """
-    reader = SessionReader()
-    for record in lines.read_records(path):
-        if record.line is None:
-            reader.note_fault(record)
-            continue
-        reader.parse_line(record.line)
-        if reader.session.folder or not needs_folder:
-            return reader.session
-    if reader.has_messages:
-        raise ValueError(UNRECOGNIZED)
-    return None
-
-
-def is_unrecognized(path: Path) -> bool:
-    """Check whether a transcript has content, but no prompt that an adapter can read."""
-    reader = SessionReader()
-    with suppress(*lines.READ_ERRORS):
-        for record in lines.read_records(path):
-            if record.line is None:
-                reader.note_fault(record)
-            elif any(isinstance(step, Prompt) for step in reader.parse_line(record.line)):
-                break
-    return not reader.finish().is_recognized
-
-
-def contains_text(path: Path, text: str) -> bool:
-    """Check whether any file of a transcript's session has a text, in any case. A missing session has none."""
-    wanted = msgspec.json.encode(text).decode()[1:-1].casefold()
-    with suppress(*lines.READ_ERRORS):
-        present = locate_transcript(path)
-        for file in list_files(present) if present else []:
-            for line in lines.read_lines(file.path, _SEARCHED_LINE_BYTES) if file.path else []:
-                if wanted in msgspec.json.encode(line).decode().casefold():
-                    return True
-    return False

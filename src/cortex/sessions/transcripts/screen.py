@@ -13,6 +13,8 @@ REMOVED = "[…]"
 # For text that leaves the machine, only the start of a prompt makes a word public. The rest is often a paste.
 _OPEN_PROMPT_CHARS = 1_000
 _REPLY_WORDS_MAX = 100
+# After this much private text, the agent's words are withheld, because each private word slows the screen down.
+PRIVATE_CHARS_MAX = 100_000
 
 
 class SessionScreen:
@@ -22,7 +24,7 @@ class SessionScreen:
     `known_secrets` has the kind of each secret that is known from elsewhere.
     """
 
-    def __init__(self, sessions: Iterable[ParsedSession], known_secrets: Mapping[str, str] | None = None) -> None:
+    def __init__(self, sessions: Iterable[ParsedSession] = (), known_secrets: Mapping[str, str] | None = None) -> None:
         self.secrets = SessionSecrets(known=known_secrets)
         self.private_parts: list[str] = []
         # If prompts are missing, any text of the agent may quote them.
@@ -33,11 +35,20 @@ class SessionScreen:
             self.is_blind |= session.lacks_history
             for turn in session.turns:
                 if turn.prompt is not None:
-                    self._add_prompt(turn.prompt, is_undone=turn.is_undone)
+                    self._add_prompt(turn.prompt, is_undone=bool(turn.withheld))
             for prompt in session.ancestors_prompts:
                 self._add_prompt(prompt, is_undone=True)
             for text in session.damaged_lines:
                 self._add_text(text.replace("\\u003c", "<").replace("\\u003e", ">"), own_words="")
+        self.is_blind |= sum(map(len, self.private_parts)) > PRIVATE_CHARS_MAX
+
+    def add_screen(self, other: SessionScreen) -> None:
+        """Also screen for another session. Call it before any text is screened."""
+        self.secrets.kinds |= other.secrets.kinds
+        self.secrets.is_incomplete |= other.secrets.is_incomplete
+        self.private_parts += other.private_parts
+        self.is_blind |= other.is_blind
+        self._prompts += other._prompts
 
     def _add_prompt(self, prompt: Prompt, *, is_undone: bool) -> None:
         own_words = prompt.own_words if prompt.is_reply or prompt.is_handover else prompt.text

@@ -1,41 +1,37 @@
 """The work of a session's surviving turns: its prompts, files, commits, tests and answers."""
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 from cortex.base import times
 from cortex.errors import Invalid
 from cortex.importers.json_fields import get_text, list_texts
 from cortex.importers.private_text import (
-    compute_checksum,
     is_interruption,
     read_command_name,
     split_private,
     strip_client_text,
 )
-from cortex.sessions.transcripts import reading
+from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.clients.adapter import CLIENT_MESSAGES
 from cortex.sessions.transcripts.model import (
     AgentAnswer,
     ClientNotice,
-    ParsedSession,
     Prompt,
     ToolCall,
     ToolResult,
     TurnStep,
     WrittenFiles,
     iter_steps,
-    parse_seconds,
 )
 from cortex.sessions.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.sessions.transcripts.progress import SessionProgress
+from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.sessions.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
-# A transcript may have 100 MB, so only the prompts count before its last part, and only the start of each text.
-HOOK_TRANSCRIPT_BYTES_MAX = 16 << 20
+# Only the start of each text counts.
 HOOK_TEXT_CHARS = 16 << 10
 
 # Git's summary of a commit: branch, hash and subject. A repository's files and hooks can print such a line too, so it
@@ -68,6 +64,8 @@ class SessionTurn:
     `at` is the time of the answer, if the transcript has times. `plan` is one that the model proposed for approval.
     """
 
+    # The id of the turn that began it.
+    id: str = ""
     prompt: str = ""
     answer: str = ""
     explanations: list[str] = field(default_factory=list)
@@ -95,12 +93,11 @@ class SessionTurn:
 class SessionLog:
     """A session's prompts, written files, commits (hash and subject) and answers.
 
-    The prompts lack their private parts, but no text is screened yet. `known` is true if they came from a transcript,
+    The texts of tools are not screened yet. `known` is true if the prompts came from a transcript,
     and `looked` if tools were used. `notes` are the texts that the model wrote to its client's own memory.
     """
 
-    # The sessions that it describes. Their undone turns are needed to screen the others.
-    sessions: list[ParsedSession] = field(default_factory=list)
+    screen: SessionScreen = field(default_factory=SessionScreen)
     prompts: list[str] = field(default_factory=list)
     # The user's replies in dialogs, with their questions.
     replies: list[str] = field(default_factory=list)
@@ -259,28 +256,11 @@ def _list_possible_messages(command: str) -> set[str]:
     return {part.replace("\0", "'").replace("\1", '"').strip() for part in parts}
 
 
-def read_session(path: Path, sensitive_prompts: Collection[int] = ()) -> ParsedSession:
-    """Read the session of a hook's transcript, wherever its files are now. Raises one of `lines.READ_ERRORS`.
-
-    `sensitive_prompts` are the checksums of prompts that the screen must know, and that the client may have deleted.
-    """
-    reader = reading.SessionReader(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX)
-    # Clients send a transcript path even for sessions that they do not save.
-    if present := reading.locate_transcript(path):
-        reader.add_files(reading.list_files(present))
-        reader.add_ancestors(present)
-        reader.add_subagent_changes(present)
-    session = reader.finish()
-    if sensitive_prompts:
-        checksums = {compute_checksum(turn.prompt.text) for turn in session.turns if turn.prompt}
-        session.lacks_history |= not checksums.issuperset(sensitive_prompts)
-    return session
-
-
-def add_session(log: SessionLog, session: ParsedSession, *, since: float | None = None) -> None:
-    """Append a session's surviving turns. With the Unix time `since`, skip the steps that are not known to be later."""
-    log.sessions.append(session)
-    for step in iter_steps(session.surviving_turns):
-        if since is None or parse_seconds(step.time) >= since:
+def add_session(log: SessionLog, session: OpenedSession) -> None:
+    """Append the turns of an opened session."""
+    log.screen.add_screen(session.screen)
+    for turn in session.turns:
+        for step in iter_steps([turn]):
             log.add_step(step)
-    log.known = any(turn.prompt for session in log.sessions for turn in session.turns)
+            log.turns[-1].id = log.turns[-1].id or turn.id
+    log.known |= not session.is_reported and any((turn.original or turn).prompt for turn in session.turns)
