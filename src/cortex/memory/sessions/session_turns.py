@@ -11,7 +11,9 @@ if TYPE_CHECKING:
     from cortex.memory.model import Fact
 
 
-# This `meta` key lists the first prompt and the last few.
+# This `meta` key lists the ids of the turns that an episode was made from.
+TURNS_KEY = "turn_ids"
+# This one lists the first prompt and the last few.
 ASKED_KEY = "asked"
 # This one lists the beginning of each turn's prompt.
 PROMPTS_KEY = "turn_prompts"
@@ -56,6 +58,12 @@ def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
     if not isinstance(prompts, list) or len(prompts) != len(turns):
         return turns
     return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(turns, prompts, strict=True)]
+
+
+def list_turn_ids(fact: Fact) -> list[str]:
+    """Return the ids of an episode's turns. One that an earlier release saved names none."""
+    listed = (fact.meta or {}).get(TURNS_KEY) if kept_sessions.is_saved_session(fact.type, fact.key) else None
+    return [str(turn_id) for turn_id in listed] if isinstance(listed, list) else []
 
 
 def hide_prompts[F: "Fact"](fact: F) -> F:
