@@ -21,7 +21,7 @@ from cortex.cli.output.session_errors import render_session_errors
 from cortex.cli.terminal import Screen
 from cortex.client.learning import open_target
 from cortex.sessions.keeping import keep_session
-from cortex.sessions.transcripts.reading import SessionReader, list_files
+from cortex.sessions.opening import open_session
 from cortex.settings import unkept
 
 COMMAND = "./app db:migrate"
@@ -323,12 +323,11 @@ def test_paused_turns_are_left_out() -> None:
 
 def test_forgotten_turns_are_left_out() -> None:
     path, *_ = write(shell(), prompt="add a column for the due date of invoices")
-    reader = SessionReader()
-    reader.add_files(list_files(path))
 
     async def keep() -> int:
         async with open_target(settings.load(), Path.cwd()) as target:
-            return await keep_session(target.private, target.settings, reader.finish(), "claude-code")
+            session = open_session(target.settings, path, project=target.project)
+            return await keep_session(target.private, target.settings, session, "claude-code")
 
     assert asyncio.run(keep()) == 1
     assert list_errors() == [ERROR]

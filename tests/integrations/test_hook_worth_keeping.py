@@ -9,7 +9,7 @@ import pytest
 from homes import Home, read_session_log
 
 from cortex.importers import private_text
-from cortex.sessions import session_log, session_summary
+from cortex.sessions import opening, session_log, session_summary
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."
 

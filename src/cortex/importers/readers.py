@@ -14,6 +14,7 @@ from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.importers.detect import detect
 from cortex.importers.items import DETECT_ALL, Entry, Notice, ReadOptions
 from cortex.importers.records import columns, csv_notes
+from cortex.settings import Settings
 
 AGENT_SESSION_FORMATS = ("claude-code", "codex", "gemini-cli")
 _READ_NOTE = "cortex.importers.notes.markdown:read"
@@ -56,10 +57,18 @@ def check_options(options: ReadOptions) -> None:
     columns.parse_choices(options.columns)
 
 
-def read(path: Path, format: str, *, name: str, options: ReadOptions = DETECT_ALL) -> Iterator[Entry]:  # noqa: A002
+def read(
+    path: Path,
+    format: str,  # noqa: A002
+    *,
+    name: str,
+    options: ReadOptions = DETECT_ALL,
+    settings: Settings | None = None,
+) -> Iterator[Entry]:
     """Stream the entries of a file in order. `name` identifies the file in sources, fact keys and threads.
 
-    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration.
+    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration. `settings` name the
+    memory and the project whose withdrawals apply to an agent session, by default those of the current folder.
     """
     if format not in FORMATS:
         near = difflib.get_close_matches(format[:64], FORMATS, n=1, cutoff=0.0)[0]
@@ -70,10 +79,10 @@ def read(path: Path, format: str, *, name: str, options: ReadOptions = DETECT_AL
             f"use at most {limits.KEY_CHARS_MAX} printable characters",
         )
     files.check_size(path)
-    return _read_entries(path, format, name, options)
+    return _read_entries(path, format, name, options, settings)
 
 
-def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Iterator[Entry]:
+def _read_entries(path: Path, form: str, name: str, options: ReadOptions, settings: Settings | None) -> Iterator[Entry]:
     try:
         if form == "cortex4":
             yield from cortex4_facts.read(path, name)
@@ -89,7 +98,12 @@ def _read_entries(path: Path, form: str, name: str, options: ReadOptions) -> Ite
             if _READERS[form] != _READ_NOTE and form != "decisions":  # documents are checked when they are parsed
                 _refuse_conflict(path, codec, is_table=form in {"csv", "tsv"})
         reader = pkgutil.resolve_name(_READERS[form])
-        yield from reader(path, name, options, *([form] if _READERS[form] == _READ_NOTE else []))
+        if form in AGENT_SESSION_FORMATS:
+            yield from reader(path, name, options, settings)
+        elif _READERS[form] == _READ_NOTE:
+            yield from reader(path, name, options, form)
+        else:
+            yield from reader(path, name, options)
     except OSError as error:
         raise Unavailable(f"cannot read {str(path)!r}: {error}", "check the file and try again") from None
 

@@ -26,6 +26,8 @@ _DAY_SECONDS = 86_400
 # Erasing scrubs the database, so a project that is full loses this many turns at once.
 _SPARE_TURNS = turns.PROJECT_TURNS_MAX // 100
 _EMBEDDED_TOGETHER = 16
+# The actor of the `erase` entries of turns that are too old or too many. The user has not taken those back.
+EXPIRY_ACTOR = "retention"
 _OF_PROJECTS = f"FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id AND r.type = '{turns.TYPE}'"
 
 
@@ -103,11 +105,30 @@ def _identify_successor(turn_id: str) -> str:
     return ids.uuid8(f"turn after\n{turn_id}")
 
 
-def is_forgotten(tx: Tx, turn_id: str) -> bool:
-    """Check whether a turn was erased without a replacement."""
+def _find_latest_id(tx: Tx, turn_id: str) -> str:
     while captured.is_used(tx, successor := _identify_successor(turn_id)):
         turn_id = successor
-    return captured.is_used(tx, turn_id) and not erasure.select_unerased(tx, [turn_id])
+    return turn_id
+
+
+def has_expired(tx: Tx, fact_id: str) -> bool:
+    """Check whether a fact was erased only by the retention of turns."""
+    actors = tx.execute("SELECT actor FROM transactions WHERE subject = ? AND kind = 'erase'", (fact_id,))
+    return {actor for (actor,) in actors} == {EXPIRY_ACTOR}
+
+
+def is_forgotten(tx: Tx, turn_id: str) -> bool:
+    """Check whether the user erased a turn. Its `erase` entry is the record of that."""
+    latest = _find_latest_id(tx, turn_id)
+    return captured.is_used(tx, latest) and not erasure.select_unerased(tx, [latest]) and not has_expired(tx, latest)
+
+
+def choose_new_id(tx: Tx, turn_id: str) -> str | None:
+    """Return the id under which to store a turn, or None if it is stored or forgotten."""
+    latest = _find_latest_id(tx, turn_id)
+    if not captured.is_used(tx, latest):
+        return latest
+    return _identify_successor(latest) if has_expired(tx, latest) else None
 
 
 async def commit_changes(ctx: Context, changes: Sequence[TurnChange]) -> int:

@@ -17,6 +17,7 @@ from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
 from cortex.importers.json_fields import Line
 from cortex.importers.records import json_records
+from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session
 from cortex.sessions.transcripts import files, lines
 from cortex.sessions.transcripts.model import (
@@ -30,6 +31,7 @@ from cortex.sessions.transcripts.model import (
     iter_steps,
 )
 from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
+from cortex.settings import Settings
 
 _ADDED_PROMPT = "# AGENTS.md instructions for "
 _ASIDE = "a subagent's message, or text that the client added"
@@ -39,11 +41,11 @@ _WITHHELD = {"forgotten": "the turn was forgotten", "paused": "the memory was pa
 _TURNED_OFF = "the setting `hooks` is off for this session"
 
 
-def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
+def read(path: Path, name: str, options: ReadOptions, config: Settings | None) -> Iterator[Entry]:
     """Yield one item per message. The thread is named by session ID, so a re-import adds only new ones."""
     history: list[tuple[str, Line]] = []
     others: list[Entry] = []
-    config = settings.load(flags={}, cwd=current_folder())
+    config = config or settings.load(flags={}, cwd=current_folder())
     try:
         is_split = [file.path for file in files.list_files(path)] != [path]
         session = open_session(
@@ -117,6 +119,8 @@ def _read_threads(session: OpenedSession, name: str, dates: DateReader) -> Itera
             assert isinstance(step, Prompt | AgentAnswer), "the reader keeps only messages"
             entries = list(_read_message(step, screen))
             for message in entries:
+                if isinstance(message, ChatTurn):
+                    message.meta = {LEARNED_FROM: turn.id} if turn.id else {}
                 if isinstance(message, ChatTurn) and not message.is_inserted:
                     message.former_seq = counts[turn.file]
                     counts[turn.file] += 1

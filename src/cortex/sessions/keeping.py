@@ -4,19 +4,22 @@ A turn's id derives from its prompt's key. A forgotten turn keeps its id, so no 
 turn is screened again from its stored text, so that what `forget` removed from it stays removed.
 """
 
+from dataclasses import replace
 from functools import partial
+
+from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.sessions import captured, conversations, turns
+from cortex.memory.sessions import conversations, turns
 from cortex.memory.sessions.turns import TurnText
 from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
-from cortex.sessions import spoken
+from cortex.sessions import spoken, trusted_clock
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.spoken import SpokenTurn
 from cortex.sessions.transcripts.model import parse_seconds
@@ -32,20 +35,26 @@ async def keep_session(ctx: Context, settings: Settings, session: OpenedSession,
     changes = await ctx.database.read(_SessionPlan(ctx, settings, session, client).compare)
     added = await kept_turns.commit_changes(ctx, changes)
     if any(change.hides_text for change in changes):
-        await _erase_turns(ctx, [])
+        await _scrub(ctx)
     return added
 
 
 async def erase_outdated(ctx: Context) -> None:
-    """Erase the turns that are past the retention or their project's size limit."""
-    if outdated := await ctx.database.read(partial(kept_turns.list_outdated, now=ctx.now())):
-        await _erase_turns(ctx, outdated)
+    """Erase the turns that are past the retention or their project's size limit. A transcript can restore them."""
+    if not await ctx.database.read(turns.has_kept_turns):
+        return
+    now = trusted_clock.limit_jump(ctx.settings.home, ctx.now())
+    if outdated := await ctx.database.read(partial(kept_turns.list_outdated, now=now)):
+        from cortex.ops.erasure import commands  # few saves erase anything
+
+        caller = replace(ctx.caller, actor=kept_turns.EXPIRY_ACTOR)
+        await commands.erase_batches(replace(ctx, caller=caller), outdated)
+        await _scrub(ctx)
 
 
-async def _erase_turns(ctx: Context, fact_ids: list[str]) -> None:
-    from cortex.ops.erasure import commands, received  # few saves erase anything
+async def _scrub(ctx: Context) -> None:
+    from cortex.ops.erasure import received  # few saves erase anything
 
-    await commands.erase_batches(ctx, fact_ids)
     await received.scrub_erased(ctx)
 
 
@@ -62,17 +71,18 @@ class _SessionPlan:
         # The session's earlier turns may be in another project.
         thread = conversations.read_thread(tx, SYSTEM_READER, None, self._thread, TimeView(None))
         stored = {str((fact.meta or {}).get(turns.ORIGIN_KEY)): fact for fact in thread}
-        periods = [(0.0, parse_seconds(self._ctx.now()) - _RETENTION_SECONDS)]
+        periods = unkept.list_unkept_periods(self._settings.home, self._client, self._ctx.caller.project)
+        periods.append((0, parse_seconds(self._ctx.now()) - _RETENTION_SECONDS))
         changes = []
         for turn in spoken.list_turns(self._session, attended=self._settings.attended):
             is_wanted = not unkept.overlaps(map(parse_seconds, filter(None, (turn.at, turn.answered_at))), periods)
             if turn.id in stored:
                 changes.append(self._update_turn(stored[turn.id], turn if is_wanted else None))
-            elif is_wanted and not captured.is_used(tx, turn.id):
-                changes.append(self._add_turn(turn))
+            elif is_wanted and (fact_id := kept_turns.choose_new_id(tx, turn.id)):
+                changes.append(self._add_turn(turn, fact_id))
         return list(filter(None, changes))
 
-    def _add_turn(self, turn: SpokenTurn) -> TurnChange | None:
+    def _add_turn(self, turn: SpokenTurn, fact_id: str) -> TurnChange | None:
         text = spoken.screen_turn(self._session.screen, turn)
         if not text.prompt:
             return None
@@ -80,7 +90,7 @@ class _SessionPlan:
         new = kept_turns.make_turn(
             self._ctx, turn.id, text, thread=self._thread, client=self._client, at=at, answered_at=turn.answered_at
         )
-        return TurnChange(new)
+        return TurnChange(structs.replace(new, id=fact_id))
 
     def _update_turn(self, old: Fact, turn: SpokenTurn | None) -> TurnChange | None:
         """Screen a stored turn again. Give it the answer of `turn` if that is a later one."""

@@ -313,8 +313,14 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "unkept turns",
         ("<home>/hooks/unkept",),
-        "An empty file for each past pause, erasure of a project or recent session, and session with `--no-keep`.",
+        "An empty file for each past pause, time without keeping, and session with `--no-keep`.",
         "Those turns are kept if their transcript is read again.",
+    ),
+    StateFile(
+        "expiry clock",
+        ("<home>/hooks/clock",),
+        "The last two days on which kept turns could expire, against a clock that jumps.",
+        "The next expiry trusts the clock.",
     ),
     StateFile("hook pause", ("<home>/hooks/paused",), "The marker of `cortex pause`.", "The hooks run again."),
     StateFile(

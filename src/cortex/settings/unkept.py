@@ -19,6 +19,8 @@ type Period = tuple[float, float]
 type Subject = tuple[Literal["session", "project"], str]
 
 _PAUSE = "pause"
+_STOP = "stop"
+_START = "start"
 
 
 def record_pause(home: Path, began: float) -> None:
@@ -43,6 +45,25 @@ def list_pauses(home: Path) -> list[Period]:
 def list_erasures(home: Path, subjects: Iterable[Subject]) -> list[Period]:
     """Raises OSError."""
     return _list_periods(home, set(map(_name_subject, subjects)))
+
+
+def record_keeping(home: Path, client: str, project: str | None, *, keeps: bool) -> None:
+    """Record that a client's conversations are kept or not from now on, in a project or in all. Raises OSError."""
+    if not keeps or any(_locate_folder(home).glob(f"{_STOP}.*")):
+        _touch(home, f"{_START if keeps else _STOP}.{_name_scope(client, project)}.{time.time_ns()}")
+
+
+def list_unkept_periods(home: Path, client: str, project: str) -> list[Period]:
+    """List the times after the user turned keeping off. The latest choice for the project or for all counts."""
+    scopes = {_name_scope(client, None), _name_scope(client, project)}
+    names = (path.name.split(".") for path in _locate_folder(home).glob("*.*.*"))
+    choices = sorted((int(name[2]) / 1e9, name[0]) for name in names if name[1] in scopes and name[2].isdigit())
+    ends = [*(at for at, _ in choices[1:]), float("inf")]
+    return [(at, end) for (at, choice), end in zip(choices, ends, strict=False) if choice == _STOP]
+
+
+def _name_scope(client: str, project: str | None) -> str:
+    return ids.uuid8(ascii((client, project)))
 
 
 def overlaps(moments: Iterable[float], periods: list[Period]) -> bool:

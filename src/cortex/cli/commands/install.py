@@ -59,7 +59,7 @@ from cortex.ops.agents import persons
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.projects import ListProjects
 from cortex.ops.votes import ballots, client_agents
-from cortex.settings import Loaded, Settings, project_detection, state_files
+from cortex.settings import Loaded, Settings, project_detection, state_files, unkept
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])
@@ -306,6 +306,8 @@ def _set_recording(plan: Plan, choices: Choices) -> None:
     host = plan.host
     record = ActivityRecord.locate(client_settings)
     project = locate_project(client_settings, get_current_folder()).name if plan.scope == "project" else None
+    if choices.keep_conversations is not None and can_keep_conversations(host):
+        unkept.record_keeping(client_settings.home, host.name, project, keeps=choices.keep_conversations)
     # With a server, all clients may use the same agent name.
     names = (
         {host.name, identify_client(client_settings.agent)}

@@ -36,6 +36,7 @@ class ChatTurn(msgspec.Struct):
     # The number that earlier versions may have given it.
     former_seq: int | None = None
     why_empty: str = "the turn is empty"
+    meta: dict[str, Any] = {}
 
 
 class ChatThread(msgspec.Struct, frozen=True):
@@ -62,7 +63,7 @@ def number_turns(turns: Iterable[ChatTurn | Entry], conversation: ChatThread, da
             continue
         instant = dates.read_if_possible(turn.time, local=False)
         latest = instant or (latest if started else None)
-        meta: dict[str, Any] = {"speaker": turn.speaker, **({"conversation": title} if title else {})}
+        meta: dict[str, Any] = {"speaker": turn.speaker, **turn.meta, **({"conversation": title} if title else {})}
         if turn.time is not None and instant is None:
             meta["timestamp"] = str(turn.time)
         item = Item(

@@ -36,6 +36,7 @@ from cortex.ops.context import Context
 from cortex.ops.facts.write import NewFact, decide
 from cortex.ops.renamed import refuse_recreating
 from cortex.settings.project_detection import USER
+from cortex.settings.state_files import locate_shared_database
 
 EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY})
 
@@ -94,7 +95,12 @@ class ImportTask:
         self._places = SecretPlaces(Path(written or source.path), request.encoding)
 
     def read_entries(self) -> Iterator[Entry]:
-        return readers.read(self.path, self.format, name=self.name, options=self.request.read_options())
+        settings = structs.replace(
+            self.ctx.settings, db=locate_shared_database(self.ctx.settings), project=self.project
+        )
+        return readers.read(
+            self.path, self.format, name=self.name, options=self.request.read_options(), settings=settings
+        )
 
     def add_results(self, other: ImportTask) -> None:
         """Add the results of a task that imported a part of the same file."""

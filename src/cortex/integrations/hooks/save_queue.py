@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 HOOK_SAVE_SECONDS = 600
 HOOK_WAITING_MAX = 100
 RULE_STUCK_SECONDS = 120
-HOOK_WAITING_SECONDS = 7 * 86_400
+# A session that still cannot be saved after this long is dropped.
+HOOK_WAITING_SECONDS = 30 * 86_400
 
 # The option of `cortex hook --waiting` that imports the changed followed files instead of saving the queue.
 FOLLOWED = "--followed"
@@ -264,21 +265,12 @@ def hold_save_lock(home: Path, *, patient: bool) -> Iterator[bool]:
 
 
 def list_entries_to_save(home: Path) -> list[Path]:
-    """Return the entries to save, and delete old or excess ones. The caller must hold the save lock.
-
-    Rules come first and are never deleted, since the user was told that they are stored.
-    """
+    """Return the entries to save, rules first. The caller must hold the save lock."""
     for abandoned in _locate_queue(home).glob(f"*{_TAKEN}"):
         _put_back(abandoned)  # the process that claimed it was killed
     waiting = sorted((path.stat().st_mtime, path) for path in _locate_queue(home).glob("*.json"))
     rules = [path for _, path in waiting if path.name.startswith(_RULE)]
-    others = [(at, path) for at, path in waiting if path not in rules]
-    oldest_allowed = time.time() - HOOK_WAITING_SECONDS
-    retained = [path for at, path in others[-HOOK_WAITING_MAX:] if at > oldest_allowed]
-    for _, path in others:
-        if path not in retained:
-            path.unlink(missing_ok=True)
-    return [*rules, *retained]
+    return [*rules, *(path for _, path in waiting if not path.name.startswith(_RULE))]
 
 
 @contextmanager
@@ -295,6 +287,15 @@ def claim_entry(path: Path) -> Iterator[QueueEntry | None]:
         _put_back(claimed)
         raise
     claimed.unlink()
+
+
+def give_up(path: Path) -> bool:
+    """Delete an entry that has failed for too long. A rule stays, since the user was told that it is stored."""
+    stamp = files.stat_or_none(path)
+    if stamp is None or path.name.startswith(_RULE) or time.time() - stamp.st_mtime < HOOK_WAITING_SECONDS:
+        return False
+    path.unlink(missing_ok=True)
+    return True
 
 
 def _put_back(claimed: Path) -> None:
