@@ -70,7 +70,7 @@ def find_traces(world: World, word: bytes = b"orlovic") -> list[str]:
 
 def without_links() -> Any:
     """Write data as earlier versions of Cortex did."""
-    return mock.patch.object(histories, "_write_link")
+    return mock.patch.object(histories, "write_link")
 
 
 @pytest.mark.parametrize("private", [False, True])

@@ -104,7 +104,7 @@ def test_statement_with_a_new_id_or_place_returns_unless_removed(home: Path, cha
 def test_share_and_undo_without_recorded_links_are_recognized(
     home: Path, monkeypatch: pytest.MonkeyPatch, is_damaged: bool
 ) -> None:
-    monkeypatch.setattr(histories, "_write_link", lambda *_: None)  # as in data of earlier versions
+    monkeypatch.setattr(histories, "write_link", lambda *_: None)  # as in data of earlier versions
     store(GRAZ)
     with cortex.open() as memory:
         (item,) = memory.review().items

@@ -51,6 +51,12 @@ COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
 # The mark of `memory/erasure/erased_users.py`.
 USER_ERASED = f"{PREFIX}50"  #: An application's user was erased completely
+# The marks of `memory/sessions/turn_links.py` and `hidden_turns.py`. Only a private database has them.
+SOURCE_TURN = f"{PREFIX}68"  #: The link from a fact to a turn that it came from
+DERIVED = f"{PREFIX}69"  #: The link from the turn to that fact
+STATED_BY = f"{PREFIX}6a"  #: The link from one statement of a fact to its turn
+SESSION_TURN = f"{PREFIX}6b"  #: The link from an agent session to a turn that has a fact
+REWOUND = f"{PREFIX}6c"  #: A turn was rewound, or all turns of a fact were
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -64,6 +64,12 @@ def read_mark(tx: Tx, log: LogAppender, mark: str, fact_id: str) -> int:
     return int.from_bytes(max([last if isinstance(last, bytes) else b"", *log.list_unwritten_digests(subject)])[24:])
 
 
+def read_stored(tx: Tx, mark: str, fact_id: str) -> int:
+    """Return a mark's value outside a command."""
+    last = query_value(tx, _LATEST, (mark + fact_id[8:],))
+    return int.from_bytes(last[24:]) if isinstance(last, bytes) else 0
+
+
 def was_marked(tx: Tx, mark: str, fact_id: str) -> bool:
     """Check whether any agent, vouched for or not, has ever written this mark."""
     return query_value(tx, "SELECT 1 FROM transactions WHERE subject = ?", (mark + fact_id[8:],)) is not None

@@ -154,7 +154,7 @@ def select_facts(tx: Tx, filters: Filters, view: TimeView | None, now: str, *, i
     narrow, parameters = filters.to_sql()
     visible, bindings = (IS_RETRACTED, {}) if view is None else view.to_sql()
     within, _ = filters.to_project_sql()
-    types, _ = Filters(reader=SYSTEM_READER, projects=None, types=filters.types).to_sql()
+    types, _ = Filters(reader=SYSTEM_READER.admit_rewound(), projects=None, types=filters.types).to_sql()
     in_projects = f"project_id IN (SELECT p.id FROM project AS p WHERE {within})"
     indexed = "1" if within == types == "1" else f"r.{in_projects} AND {types}"
     bindings = parameters | bindings | {"file_places": None}

@@ -94,6 +94,9 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
     def admit_turns(self) -> Filters:
         return structs.replace(self, reader=self.reader.admit_turns())
 
+    def admit_rewound(self) -> Filters:
+        return structs.replace(self, reader=self.reader.admit_rewound())
+
     def read_at(self, known_at: str | None) -> Filters:
         """Return the filters for a recorded time. Today's votes withhold nothing from a query of the past."""
         return self if known_at is None else self.ignore_votes()

@@ -21,6 +21,7 @@ _PROBES: dict[str, tuple[Withheld, ...]] = {
     "EXISTS (SELECT 1 FROM vote_tally) OR EXISTS (SELECT 1 FROM hub_verdict)": ("false", "disputed"),
     "EXISTS (SELECT 1 FROM vote_agent) OR EXISTS (SELECT 1 FROM hub_unvouched)": ("unvouched",),
     f"EXISTS (SELECT 1 FROM project WHERE name GLOB '{SUBSCRIBED}*')": ("unbriefed copy",),
+    states.HAS_REWINDS: ("rewound",),
     "?1 IS NULL OR EXISTS (SELECT 1 FROM json_each(?1) AS j CROSS JOIN project AS p ON p.name = j.value"
     " CROSS JOIN revision AS r ON r.project_id = p.id AND r.type = 'pattern')": ("source withheld",),
     "?1 IS NULL OR EXISTS (SELECT 1 FROM json_each(?1) AS j CROSS JOIN project AS p ON p.name = j.value"
@@ -57,11 +58,14 @@ class Reader(Struct, frozen=True, kw_only=True):
         return self.is_reviewed_briefing and "another's proposal" not in self.traits.absent
 
     def as_maintainer(self) -> Reader:
-        """Return the same person as a maintainer, who gets every fact within their reach but the turns."""
+        """Return the same person as a maintainer, who gets every fact within their reach but those of `ALWAYS`."""
         return make_reader("maintenance", self.person, self.reach)
 
     def admit_turns(self) -> Reader:
         return structs.replace(self, withheld=self.withheld - {"turn"})
+
+    def admit_rewound(self) -> Reader:
+        return structs.replace(self, withheld=self.withheld - {"rewound"})
 
     def adapt_to(self, tx: Tx, names: tuple[str, ...] | None, only_pattern: str | None = None) -> Reader:
         """Return the reader for these projects in one snapshot. Preparing a condition takes longer than running it."""

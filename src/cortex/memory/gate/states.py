@@ -3,12 +3,14 @@
 from functools import lru_cache
 from typing import Literal, NamedTuple, assert_never
 
+from cortex.ledger.mark_entries import PIN, REPEATED, REWOUND, SOURCE_TURN, is_of_kind_sql
+from cortex.memory.facts import marks
 from cortex.memory.facts.application_data import EDITED_AT, HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate import audience
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
 from cortex.memory.model import PUBLISHER_KEY
-from cortex.memory.sessions.turns import IS_NO_TURN
+from cortex.memory.sessions import turns
 
 # told: an agent gets the fact without asking for it, as in a briefing or with a prompt.
 # asked: a search, or another question about the facts.
@@ -28,14 +30,16 @@ Withheld = Literal[
     "another's preference",
     "unvouched",
     "turn",  # a turn of a kept conversation
+    "rewound",  # a turn that the user seems to have taken back, or a fact that came only from such turns
     "hidden message",  # a user's message from which a deleted fact came, or the reply to one
 ]
 
 # The states that follow from votes. They do not apply to a query of the past.
 BY_VOTES: frozenset[Withheld] = frozenset({"false", "disputed", "unbriefed copy", "source withheld"})
 # Turns never fill a briefing, a list, the review, the graph or an export. Only a pointer, a search, `show`, `forget`
-# and the record of what an agent received ask for them, with `admit_turns`.
-ALWAYS: frozenset[Withheld] = frozenset({"turn"})
+# and the record of what an agent received ask for them, with `admit_turns`. Only code that erases or stores asks for
+# what is rewound, with `admit_rewound`.
+ALWAYS: frozenset[Withheld] = frozenset({"turn", "rewound"})
 # The states that depend on who reads.
 BY_PERSON: frozenset[Withheld] = frozenset({"another's proposal", "another's preference"})
 
@@ -62,6 +66,21 @@ IS_NOT_HIDDEN = (
     "(r.thread IS NULL OR NOT EXISTS (SELECT 1 FROM revision AS h WHERE h.project_id = r.project_id"
     f" AND h.key = '{HIDDEN_PREFIX}' || {_ORIGINAL_ID} AND +h.type = '{PROGRESS_TYPE}'"
     f""" AND ifnull(h.meta ->> '$."{EDITED_AT}"', '') >= ifnull(r.meta ->> '$."{EDITED_AT}"', '')))"""
+)
+
+HAS_REWINDS = f"EXISTS (SELECT 1 FROM transactions AS m WHERE {is_of_kind_sql(REWOUND)})"
+# The number of texts, pins, repeats and source turns of the fact with this id. A REWOUND mark lapses if it grows, so
+# the mark cannot hide what the user states again or edits, even on another machine.
+CHANGE_COUNT = (
+    "((SELECT count(DISTINCT salt) FROM revision WHERE fact_id = {id})"
+    " + (SELECT count(*) FROM transactions WHERE subject"
+    f" IN ({', '.join(f"'{mark}' || substr({{id}}, 9)" for mark in (PIN, REPEATED, SOURCE_TURN))})))"
+)
+_MARKED_ID = f"""iif(r.type = '{turns.TYPE}', r.meta ->> '$."{turns.ORIGIN_KEY}"', r.fact_id)"""
+IS_NOT_REWOUND = (
+    f"iif({HAS_REWINDS}, (SELECT hex(substr(m.digest, 25)) >= printf('%016X', {CHANGE_COUNT.format(id='r.fact_id')})"
+    f" FROM transactions AS m WHERE m.subject = '{REWOUND}' || substr({_MARKED_ID}, 9) AND {marks.COUNTS}"
+    " ORDER BY m.digest DESC LIMIT 1) IS NOT 1, 1)"
 )
 
 
@@ -102,7 +121,9 @@ def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool)
         case "unvouched":
             condition = f"NOT {build_apart_sql(may_be_reviewed=traits.may_be_reviewed)}"
         case "turn":
-            condition = IS_NO_TURN
+            condition = turns.IS_NO_TURN
+        case "rewound":
+            condition = IS_NOT_REWOUND
         case "hidden message":
             condition = IS_NOT_HIDDEN
         case _:

@@ -14,6 +14,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
+from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.state_records import Table
 from cortex.memory.statements.identity import are_identical, identify_statement
 
@@ -28,6 +29,8 @@ ORIGIN_KEY = "memory_note"
 SESSION_KEY = "lesson_of"
 # For a rule or a candidate, this one holds that of the session that stated it last.
 STATED_IN_KEY = "stated_in"
+# A hook dates a rule within this time of the prompt from which it took it.
+SAME_PROMPT_SECONDS = 10
 
 # An SQL condition on revision `r`. Requiring one second of validity excludes facts that a user tagged "candidate".
 IS_CANDIDATE = (
@@ -72,15 +75,14 @@ def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
     return [CapturedLesson(*row) for row in rows]
 
 
-def list_captures(tx: Tx, session_key: str) -> list[tuple[str, bool]]:
-    """Return the id of each lesson, rule and candidate of a session, and whether only hooks have changed it."""
+def list_captures(tx: Tx, session_key: str) -> list[str]:
+    """Return the ids of the lessons, rules and candidates that a session has stated."""
     rows: Any = tx.execute(
-        "SELECT r.fact_id, (r.salt, r.valid_until) IS (o.salt, o.valid_until) FROM revision AS r"
-        " CROSS JOIN revision AS o ON o.fact_id = r.fact_id AND o.number = 1 WHERE r.retired_at IS NULL"
-        f" AND instr(r.meta, ?1) AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {IS_NO_TURN} AND instr(r.meta, ?1)"
+        f" AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
         (session_key,),
     )
-    return list(rows)
+    return [fact_id for (fact_id,) in rows]
 
 
 def list_lessons(tx: Tx) -> list[CapturedLesson]:

@@ -50,19 +50,19 @@ WITH_LINKED = (
 
 def join(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
     """Record that a fact continues an earlier fact. Only a move (`moves.py`) joins facts of two projects."""
-    if earlier_id != later_id and earlier_id not in _read_links(tx, CONTINUES, later_id):
-        _write_link(log, CONTINUES, later_id, earlier_id, project)
-        _write_link(log, CONTINUED_BY, earlier_id, later_id, project)
+    if earlier_id != later_id and earlier_id not in read_links(tx, CONTINUES, later_id):
+        write_link(log, CONTINUES, later_id, earlier_id, project)
+        write_link(log, CONTINUED_BY, earlier_id, later_id, project)
 
 
 def list_earlier(tx: Tx, fact_id: str) -> list[str]:
     """Return the facts that this fact continues directly."""
-    return _read_links(tx, CONTINUES, fact_id)
+    return read_links(tx, CONTINUES, fact_id)
 
 
 def list_later(tx: Tx, fact_id: str) -> list[str]:
     """Return the facts that continue this fact directly."""
-    return _read_links(tx, CONTINUED_BY, fact_id)
+    return read_links(tx, CONTINUED_BY, fact_id)
 
 
 def collect_ids(tx: Tx, fact_ids: Iterable[str], *, with_former_names: bool = False) -> list[str]:
@@ -85,7 +85,7 @@ def collect_ids(tx: Tx, fact_ids: Iterable[str], *, with_former_names: bool = Fa
                 and _was_renamed(tx, other_project, project_id)
                 and not marks.was_marked(tx, MOVED, fact_id)
             )
-            if is_same_project or any(_read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
+            if is_same_project or any(read_links(tx, SHARED_AS, one) for one in (fact_id, other)):
                 collected[other] = None
                 waiting.append((other, other_project))
     return list(collected)
@@ -123,44 +123,44 @@ def map_neighbours(tx: Tx) -> dict[str, list[str | None]]:
 
 def record_share(tx: Tx, log: LogAppender, private_id: str, shared_id: str, project: str) -> None:
     """Record in the private database that a shared fact continues a private one."""
-    if shared_id not in _read_links(tx, SHARED_AS, private_id):
-        _write_link(log, SHARED_AS, private_id, shared_id, project)
-        _write_link(log, SHARED_FROM, shared_id, private_id, project)
+    if shared_id not in read_links(tx, SHARED_AS, private_id):
+        write_link(log, SHARED_AS, private_id, shared_id, project)
+        write_link(log, SHARED_FROM, shared_id, private_id, project)
 
 
 def record_share_forgotten(tx: Tx, log: LogAppender, private_id: str, project: str) -> None:
     """Record that the statement of a shared private fact was forgotten afterwards."""
     if (shared_id := find_shared_id(tx, private_id)) is not None:
-        _write_link(log, SHARE_FORGOTTEN, private_id, shared_id, project)
+        write_link(log, SHARE_FORGOTTEN, private_id, shared_id, project)
 
 
 def find_shared_id(tx: Tx, private_id: str) -> str | None:
     """Return the id under which a private fact was shared, unless the statement has been forgotten here since."""
-    shared = _read_links(tx, SHARED_AS, private_id)
-    if not shared or shared[-1] in _read_links(tx, SHARE_FORGOTTEN, private_id):
+    shared = read_links(tx, SHARED_AS, private_id)
+    if not shared or shared[-1] in read_links(tx, SHARE_FORGOTTEN, private_id):
         return None
     return shared[-1]
 
 
 def list_private_ids(tx: Tx, shared_id: str) -> list[str]:
     """Return the private facts that a shared fact continues."""
-    return _read_links(tx, SHARED_FROM, shared_id)
+    return read_links(tx, SHARED_FROM, shared_id)
 
 
 def record_lost_id(log: LogAppender, fact_id: str, lost_id: object, project: str) -> None:
     """Record that a fact was shared again after a restore had lost it. Only a later restore reads this link."""
     if re.fullmatch("[0-9a-f]{32}", to_hex(str(lost_id))):
-        _write_link(log, SHARED_AGAIN, fact_id, str(lost_id), project)
+        write_link(log, SHARED_AGAIN, fact_id, str(lost_id), project)
 
 
 def list_lost_ids(tx: Tx, fact_id: str) -> list[str]:
-    return _read_links(tx, SHARED_AGAIN, fact_id)
+    return read_links(tx, SHARED_AGAIN, fact_id)
 
 
-def _write_link(log: LogAppender, mark: str, fact_id: str, other_id: str, project: str) -> None:
+def write_link(log: LogAppender, mark: str, fact_id: str, other_id: str, project: str) -> None:
     log.add(ENTRY_KIND, subject=mark + fact_id[8:], project=project, digest=bytes.fromhex(to_hex(fact_id + other_id)))
 
 
-def _read_links(tx: Tx, mark: str, fact_id: str) -> list[str]:
+def read_links(tx: Tx, mark: str, fact_id: str) -> list[str]:
     rows: list[Any] = tx.execute(_LINKS, (mark + fact_id[8:],)).fetchall()
     return [marks.read_fact_id(digest[16:]) for (digest,) in rows if digest and marks.read_fact_id(digest) == fact_id]

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
+from typing import Any, ClassVar
 
 from msgspec import structs
 
@@ -12,12 +12,16 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import REPEATED
 from cortex.memory.facts import marks
 from cortex.memory.model import Fact, StoredFact, WrittenFact
-from cortex.memory.sessions import captured
+from cortex.memory.sessions import captured, turn_links
+from cortex.memory.sessions.hidden_turns import MarkChange
+from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.versions import histories
 from cortex.ops.context import Context
 from cortex.ops.facts.commands import FactRevised, FactsStored
 from cortex.ops.facts.replacing import read_salt
 from cortex.ops.facts.write import NewFact, ReviseFact, decide, decide_revision
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
 
 
 class FactCaptured(FactsStored, frozen=True, kw_only=True, tag="fact_captured"):
@@ -45,7 +49,7 @@ async def store_once(ctx: Context, fact_id: str, fact: NewFact, *, continues: st
 
 
 class RuleRepeated(FactRevised, frozen=True, kw_only=True, tag="rule_repeated"):
-    """The command that records a rule's last statement. The revision names its session, which may be rewound."""
+    """The command that records a rule's last statement. The revision names its session, so that it finds its turn."""
 
     stated_at: str
 
@@ -63,6 +67,27 @@ async def repeat_rule(ctx: Context, rule: Fact, stated_at: str, origin: dict[str
     await ctx.journal.commit(
         RuleRepeated(actor=ctx.caller.actor, at=ctx.now(), new=new, if_revision=rule.revision, stated_at=stated_at)
     )
+
+
+class TurnsLinked(Command[None], frozen=True, kw_only=True, tag="turns_linked"):
+    """The command that links facts to their turns, and records what a rewind has changed."""
+
+    order: ClassVar[Order] = "local"
+
+    links: tuple[TurnLink, ...]
+    changes: tuple[MarkChange, ...] = ()
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        turn_links.write_links(tx, log, self.links)
+        for change in self.changes:
+            marks.write_mark(tx, log, change.mark, change.id, change.project, change.value)
+
+
+async def link_turns(ctx: Context, links: Sequence[TurnLink], changes: Sequence[MarkChange] = ()) -> None:
+    if links or changes:
+        await ctx.journal.commit(
+            TurnsLinked(actor=ctx.caller.actor, at=ctx.now(), links=tuple(links), changes=tuple(changes))
+        )
 
 
 async def store_lessons(ctx: Context, lessons: Sequence[NewFact], limit: int) -> int:
