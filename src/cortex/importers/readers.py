@@ -67,8 +67,8 @@ def read(
 ) -> Iterator[Entry]:
     """Stream the entries of a file in order. `name` identifies the file in sources, fact keys and threads.
 
-    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration. `settings` name the
-    memory and the project whose withdrawals apply to an agent session, by default those of the current folder.
+    Bad arguments and missing or oversized files raise immediately. Damaged content raises during iteration.
+    `settings` name the memory whose withdrawals apply to an agent session, by default that of the current folder.
     """
     if format not in FORMATS:
         near = difflib.get_close_matches(format[:64], FORMATS, n=1, cutoff=0.0)[0]

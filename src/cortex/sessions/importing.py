@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec import structs
 
 from cortex import settings
-from cortex.base.system.invocation import current_folder
+from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Invalid
 from cortex.importers import private_text
 from cortex.importers.chats import codex_history, turns
@@ -45,14 +45,14 @@ def read(path: Path, name: str, options: ReadOptions, config: Settings | None) -
     """Yield one item per message. The thread is named by session ID, so a re-import adds only new ones."""
     history: list[tuple[str, Line]] = []
     others: list[Entry] = []
-    config = config or settings.load(flags={}, cwd=current_folder())
+    config = config or settings.load(flags={}, cwd=get_current_folder())
     try:
         is_split = [file.path for file in files.list_files(path)] != [path]
         session = open_session(
             config,
             path,
             MESSAGES._replace(keeps_secrets=options.allow_secret),
-            project=settings.get_default_project(config, current_folder()),
+            project=settings.get_default_project(config, get_current_folder()),
             feed=None if is_split else lambda reader: others.extend(_read_records(reader, path, options, history)),
         )
     except ValueError as error:
