@@ -15,7 +15,7 @@ from tests.model.world import World
 import cortex
 from cortex.db.connect import connect_reader
 from cortex.memory.model import Fact
-from cortex.memory.sessions.kept_sessions import remove_prompt_text
+from cortex.memory.sessions.kept_sessions import hide_prompts
 from stored_state import list_kinds
 
 FACTS_MAX = 500
@@ -32,7 +32,7 @@ def require_none(kind: str, faults: Iterable[object]) -> None:
 
 def identify_fact(fact: Fact) -> Markers:
     # A saved session's title and problem may quote a prompt from which a fact was learned.
-    markers = find_markers(remove_prompt_text(fact.content) if fact.type == "episode" else fact.content)
+    markers = find_markers(hide_prompts(fact.content) if fact.type == "episode" else fact.content)
     return markers[:1] if fact.type == "episode" else markers  # an episode may go on to quote a lesson
 
 

@@ -23,7 +23,7 @@ async def read_locally[R: Struct](
     """Run a read without the server. Raises `outage` if this machine has no part of the result."""
     if not backend.has_private():
         raise outage
-    if isinstance(request, ExportFacts) and not exporting.includes_private(request):
+    if isinstance(request, ExportFacts) and not request.includes_private():
         outage.hint += "; with --include-private, your private facts are exported without the server"
         raise outage
     steps: list[PipelineStep] = [_read_private]

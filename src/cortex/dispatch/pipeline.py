@@ -67,6 +67,14 @@ def hand_over[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[
     return cast("Awaitable[R]", steps.add_unfinished_work(call, recall))
 
 
+def join_prompts[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
+    if not (call.operation.steps.joins_prompts and call.backend.has_private()):
+        return call.proceed(request)
+    from cortex.ops.private import joined_prompts
+
+    return joined_prompts.add_prompts(call, request)
+
+
 def check_repository[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     """Check the facts against the caller's clone. An import's own requests are not checked."""
     step = call.operation.steps.repository
@@ -140,6 +148,7 @@ OWNER_STEPS: Sequence[PipelineStep] = (
     move_personal_facts,
     follow_renames,
     hand_over,
+    join_prompts,
     check_repository,
     follow_files,
     erase,

@@ -20,6 +20,7 @@ from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.states import Purpose
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import get_fact_fields
+from cortex.memory.sessions import session_turns
 from cortex.ops.context import Context
 from cortex.settings import project_detection
 from cortex.settings.value_types import AGENT_PATTERN
@@ -323,6 +324,8 @@ def encode_meta(meta: dict[str, Any] | None) -> str | None:
     """Encode `meta` as JSON for storage. Raises Invalid for NaN, infinity or deep nesting."""
     if meta is None:
         return None
+    if session_turns.TURNS_KEY in meta:  # A caller may send back the prompts that were joined for it.
+        meta = session_turns.omit_prompts(meta)
     try:
         text = _META_ENCODER.encode(meta)
     except RecursionError:

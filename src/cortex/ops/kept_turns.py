@@ -7,7 +7,7 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from cortex.base import ids, times
+from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import bulk_erase, facts
@@ -97,18 +97,8 @@ def replace_turn(ctx: Context, old: Fact, text: TurnText, *, answered_at: str = 
         at=old.valid_from,
         answered_at=answered_at or meta[turns.ANSWERED_KEY],
     )
-    successor = msgspec.structs.replace(new, id=_identify_successor(old.id), project=old.project)
+    successor = msgspec.structs.replace(new, id=turns.identify_successor(old.id), project=old.project)
     return TurnChange(successor, old.id, hides_text)
-
-
-def _identify_successor(turn_id: str) -> str:
-    return ids.uuid8(f"turn after\n{turn_id}")
-
-
-def _find_latest_id(tx: Tx, turn_id: str) -> str:
-    while captured.is_used(tx, successor := _identify_successor(turn_id)):
-        turn_id = successor
-    return turn_id
 
 
 def has_expired(tx: Tx, fact_id: str) -> bool:
@@ -119,16 +109,16 @@ def has_expired(tx: Tx, fact_id: str) -> bool:
 
 def is_forgotten(tx: Tx, turn_id: str) -> bool:
     """Check whether the user erased a turn. Its `erase` entry is the record of that."""
-    latest = _find_latest_id(tx, turn_id)
+    latest = turns.find_latest_id(tx, turn_id)
     return captured.is_used(tx, latest) and not erasure.select_unerased(tx, [latest]) and not has_expired(tx, latest)
 
 
 def choose_new_id(tx: Tx, turn_id: str) -> str | None:
     """Return the id under which to store a turn, or None if it is stored or forgotten."""
-    latest = _find_latest_id(tx, turn_id)
+    latest = turns.find_latest_id(tx, turn_id)
     if not captured.is_used(tx, latest):
         return latest
-    return _identify_successor(latest) if has_expired(tx, latest) else None
+    return turns.identify_successor(latest) if has_expired(tx, latest) else None
 
 
 async def commit_changes(ctx: Context, changes: Sequence[TurnChange]) -> int:

@@ -166,6 +166,8 @@ class Steps(Struct, frozen=True, kw_only=True):
     follows_renames: bool = False
     # True if the unfinished work of this machine's agent sessions is added to its briefing.
     hands_over: bool = False
+    # True if the episodes in its response get their prompts from the kept turns.
+    joins_prompts: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
     # The step of `ingest/following/steps` that keeps followed files up to date.

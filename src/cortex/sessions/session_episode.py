@@ -34,8 +34,7 @@ def describe_episode(
     subjects = read_commit_subjects(summary.content)
     outcome = _judge_outcome(log, has_commits=bool(subjects))
     return EpisodeData(
-        # Never use a prompt as the task. Pattern facts quote the task, and they can be shared.
-        task=subjects or summary.answer or parse_session(summary.remove_prompts().content).task,
+        task=subjects or summary.answer or parse_session(summary.content).task,
         outcome=outcome,
         basis="assumed" if outcome == "unknown" else "tested",
         lessons=summary.lessons,

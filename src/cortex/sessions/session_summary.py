@@ -1,14 +1,13 @@
-"""The summary of an agent session as one fact: its task and reason, the files written, the commits, and the outcome.
+"""The summary of an agent session as one fact: its plans and causes, the files written, the commits, and the outcome.
 
-No model writes it, so it consists of shortened quotes. Only the prompts that state its task or a plan are in its text.
-The others go in `meta`, so that a full-text search finds a session by what was done.
+No model writes it, so it consists of shortened quotes. They are all the agent's. The user's words are in kept turns.
 """
 
 from collections.abc import Iterable
 from itertools import islice
 from pathlib import Path
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from cortex.base import token_count
 from cortex.base.sensitive.secret_text import remove_sensitive, shorten
@@ -24,7 +23,6 @@ from cortex.memory.sessions.kept_sessions import (
     FOUND,
     OUTCOME,
     PLAN,
-    PROBLEM,
     UNFINISHED,
 )
 from cortex.memory.sessions.session_turns import TurnChanges
@@ -36,8 +34,7 @@ from cortex.settings.project_detection import find_worktree
 
 # If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.
 EPISODE_TOKENS = 330
-EPISODE_PROMPTS = 4
-EPISODE_PROMPT_CHARS = 140
+LAST_ANSWER_CHARS = 140
 EPISODE_FILES = 10
 EPISODE_FILES_MIN = 3
 EPISODE_PATH_CHARS = 80
@@ -47,7 +44,7 @@ EPISODE_COMMIT_CHARS = 80
 EPISODE_ANSWER_CHARS = 7_000
 EPISODE_TURN_CHARS = 500
 EPISODE_TURNS = 20
-# An episode has up to this many problems, plans and causes each, of this length.
+# An episode has up to this many plans and causes each, of this length.
 REASONS_MAX = 3
 REASON_CHARS = 700
 UNFINISHED_CHARS = 300
@@ -65,24 +62,19 @@ FINDING_BYTES = 40
 
 
 class SessionSummary(Struct, frozen=True):
-    """A session's fact text, its shortened prompts, and the storable parts of its file list and last answer.
+    """A session's fact text, the ids of its quoted turns, and the storable parts of its file list and last answer.
 
     `at` is the time of the last turn in the text, if the transcript has times.
     """
 
     content: str
-    asked: list[str]
+    quoted_turns: list[str]
     files: list[str] = []
     answer: str = ""
     lessons: list[str] = []
     at: str | None = None
-    turn_prompts: list[str] = []
     changes: list[TurnChanges] = []
     had_private_text: bool = False
-
-    def remove_prompts(self) -> SessionSummary:
-        content = kept_sessions.remove_prompt_text(self.content)
-        return structs.replace(self, content=content, asked=[], turn_prompts=[])
 
 
 class Lesson(Struct, frozen=True):
@@ -108,12 +100,10 @@ def summarize(
     screen: TextScreen | None = None,
     *,
     is_cut_off: bool = False,
-    continued_title: str = "",
 ) -> SessionSummary | None:
     """Summarize a session that ran in `folder`, or return None if nothing was written, committed or found.
 
     Omit private text, and every file, commit and sentence that may quote it.
-    A session that states no task gets the `continued_title` of the one that it took over.
     """
     screen = screen or TextScreen(log)
     files = screen.list_files(log.files, folder, folder)
@@ -131,50 +121,27 @@ def summarize(
         work = [*_format_list(FILES, paths[-files_max:], len(files)), *results]
         if token_count.count("\n".join(work)) <= EPISODE_TOKENS:
             break
-    title, reasons = _describe_tasks(log, screen)
-    title = title or continued_title
-    reasons += _format_causes(log, screen, "\n".join(work))
-    content = "\n".join([title, CLIENT + client, *reasons, *work, *_format_unfinished(log, screen, is_cut_off)])
-    if not title:
-        content = kept_sessions.remove_prompt_text(content)
+    reasons = [*_format_plans(log, screen), *_format_causes(log, screen, "\n".join(work))]
+    content = "\n".join([CLIENT + client, *reasons, *work, *_format_unfinished(log, screen, is_cut_off)])
     answer = outcomes[-1].prose if outcomes else ""
-    prompts = map(screen.read_prompt, log.prompts)
     return SessionSummary(
         # Filter again, because truncating and joining may create text that is rejected as sensitive.
-        remove_sensitive(content),
-        _choose_prompts(list(filter(None, prompts))),
+        remove_sensitive(kept_sessions.add_title(remove_sensitive(content))),
+        [outcome.turn.id for outcome in outcomes],
         files,
-        shorten(answer, EPISODE_PROMPT_CHARS),
+        shorten(answer, LAST_ANSWER_CHARS),
         [shorten(lesson, LESSON_CHARS) for lesson in find_lessons(answer)[:TURN_LESSONS_MAX]],
         outcomes[-1].turn.at if outcomes else log.read_time(),
-        [shorten(strip_wrappers(screen.read_prompt(one.turn.prompt)), session_turns.PROMPT_CHARS) for one in outcomes],
         _list_changes(log, screen, folder, outcomes),
         screen.has_private_text,
     )
 
 
-def _describe_tasks(log: SessionLog, screen: TextScreen) -> tuple[str, list[str]]:
-    """Return the title, and lines with the reasons of the first task and of all plans."""
-    titles: list[str] = []
-    problems = []
-    for prompt in log.prompts:
-        if titles and "# " not in prompt:  # after the first task, only a plan counts, and it has a heading
-            continue
-        task = tasks.read_task(screen.remove_secrets(prompt), screen.read_prompt)
-        if task is None:
-            continue
-        if not titles and task.prose.strip() != task.title:
-            problems.append(task.prose)
-        elif task.is_plan:
-            problems.append(f"{task.title}. {task.prose}")
-        titles = titles or [task.title]
+def _format_plans(log: SessionLog, screen: TextScreen) -> list[str]:
     proposed = (tasks.read_task(screen.remove_secrets(turn.plan), screen.read_text) for turn in log.turns if turn.plan)
     # A revised plan keeps its title.
     plans = {plan.title: f"{plan.title}. {plan.prose}" if plan.is_plan else plan.prose for plan in proposed if plan}
-    lines = [*_format_reasons(PROBLEM, problems), *_format_reasons(PLAN, plans.values())]
-    if plans and not any(map(tasks.count_words, titles)):
-        titles = list(plans)
-    return next(iter(titles), ""), lines
+    return _format_reasons(PLAN, plans.values())
 
 
 def _format_causes(log: SessionLog, screen: TextScreen, quoted: str) -> list[str]:
@@ -304,12 +271,6 @@ def _excerpt_answer(prose: str, max_chars: int) -> str:
             if len(excerpt) > max_chars:
                 break
     return shorten(excerpt or prose, max_chars)
-
-
-def _choose_prompts(prompts: list[str]) -> list[str]:
-    """Return the first prompt, which gives the session's topic, and the last few, all shortened."""
-    selected = prompts if len(prompts) <= EPISODE_PROMPTS else [prompts[0], *prompts[1 - EPISODE_PROMPTS :]]
-    return [shorten(prompt, EPISODE_PROMPT_CHARS) for prompt in selected]
 
 
 def _format_list(name: str, last: list[str], count: int) -> Iterable[str]:

@@ -7,6 +7,7 @@ from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
 from cortex.memory.gate.tally_sql import select_tally
+from cortex.memory.sessions import session_turns
 from cortex.retrieval.index.vector_store import PASSAGE
 
 # The time at which revision `r` is superseded by the next fact with the same key.
@@ -44,7 +45,8 @@ def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
     if row is None:
         return []
     revision_id, superseded_at, votes_for, votes_against = row[:4]
-    fact = lookup.decode_fact(row[4:])
+    stored = lookup.decode_fact(row[4:])
+    fact = session_turns.hide_prompts(stored)
     instants = {
         "recorded_at": fact.recorded_at,
         "valid_from": fact.valid_from,
@@ -53,6 +55,8 @@ def read_fact(tx: Tx, fact_id: str) -> list[MirrorRecord]:
     }
     fields = {name: getattr(fact, name) for name in _FIELDS} | {"votes_for": votes_for, "votes_against": votes_against}
     fields |= {name: times.parse(instant) for name, instant in instants.items() if instant}
+    if fact != stored:  # Its vectors and entities come from the prompts too.
+        return [MirrorRecord(RecordKey("fact", fact_id), fact_id, fields)]
     record = MirrorRecord(RecordKey("fact", fact_id), fact_id, fields | _read_vectors(tx, revision_id))
     return [record, *_read_edges(tx, revision_id, record)]
 

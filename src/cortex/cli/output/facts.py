@@ -50,6 +50,7 @@ from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.sessions.captured import is_candidate
 from cortex.memory.sessions.kept_sessions import is_saved_session
 from cortex.memory.sessions.opened import EXPIRED_ORDERS
+from cortex.memory.sessions.session_turns import omit_turn_ids
 from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.replacing import describe_undo
 
@@ -479,7 +480,7 @@ def _list_authors(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
 
 
 def _list_details(fact: FactView, screen: Screen) -> list[tuple[str, str]]:
-    meta = strip_links(strip_records(fact.meta))
+    meta = strip_links(strip_records(omit_turn_ids(fact.meta)))
     if meta and fact.quote:
         meta = {name: item for name, item in meta.items() if name != QUOTE_KEY} or None
     validity = _format_period(fact.valid_from, fact.valid_until, screen)

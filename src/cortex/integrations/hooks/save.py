@@ -2,16 +2,15 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager, closing, suppress
-from functools import partial
+from collections.abc import AsyncIterator, Mapping
+from contextlib import ExitStack, asynccontextmanager, closing, suppress
 from pathlib import Path
-from typing import Any
 
 from msgspec import structs, to_builtins
 
 from cortex import settings
 from cortex.app import App, open_private_app
+from cortex.base import ids
 from cortex.base.system.files import measure_file
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
@@ -43,18 +42,18 @@ from cortex.integrations.hooks.save_queue import (
 from cortex.memory.background import backlog
 from cortex.memory.episodes.evidence import is_rollback
 from cortex.memory.episodes.model import EPISODE, EpisodeData
+from cortex.memory.erasure import erasure
+from cortex.memory.model import Fact
 from cortex.memory.projects import private_record
 from cortex.memory.sessions import kept_sessions, recent_sessions, session_turns
-from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.ops.episodes.messages import DrawPatterns
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
-from cortex.ops.facts.write_guard import is_database_shared
+from cortex.ops.facts.read import ListFacts, ShowFact
+from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.sessions import session_log, session_summary
+from cortex.sessions import keeping, session_log, session_summary
 from cortex.sessions.opening import OpenedSession, ReportedTurn, open_session
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_episode import describe_episode, uses_code_memory
@@ -93,12 +92,13 @@ def save_waiting(home: Path) -> set[Path]:
         except Exception as error:  # noqa: BLE001
             failed.add(path)
             reason = error if isinstance(error, CortexError | OSError) else repr(error)
-            error_log.write_line(home, f"{_SUBJECTS.get(type(entry), 'a session')} is not saved yet: {reason}")
+            state = "was given up after 30 days" if save_queue.give_up(path) else "is not saved yet"
+            error_log.write_line(home, f"{_SUBJECTS.get(type(entry), 'a session')} {state}: {reason}")
     for config in memories.values():
         try:
             asyncio.run(index_new_facts(config, for_ms=CATCH_UP_MS))
-        except CortexError as error:
-            error_log.write_line(home, f"new facts are not embedded and linked yet: {error.message}")
+        except (CortexError, OSError) as error:
+            error_log.write_line(home, f"new facts are not embedded and linked yet: {error}")
     sessions.forget_old(home)
     return failed
 
@@ -119,6 +119,8 @@ async def index_new_facts(config: Settings, *, for_ms: int) -> None:
         contexts = [app.context]
         if config.url is None and has_private:
             contexts.append(await app.context.private.open())
+        if has_private:
+            await keeping.erase_outdated(contexts[-1])
         for ctx in contexts:
             await backlog.renew_session_vectors(ctx.database)
         await catch_up(app.context, for_ms=for_ms)
@@ -132,6 +134,8 @@ async def index_new_facts(config: Settings, *, for_ms: int) -> None:
 
 
 async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
+    if isinstance(entry, QueuedSession) and entry.is_rebuild:
+        entry = save_tracking.locate_session(home, entry) or entry
     folder = Path(entry.folder) if isinstance(entry, QueuedSession) else home
     config = settings.load(flags=entry.flags, environ=_build_environment(entry), cwd=folder)
     config = restrict_embedder(events.bind_folder(config, folder))
@@ -145,7 +149,7 @@ async def _save_entry(home: Path, entry: QueueEntry) -> Settings:
         await save_private.save_folders(config, entry)
     elif isinstance(entry, QueuedStart):
         daily_learning.start_if_due(config, folder, "start", entry.session)
-    else:
+    elif entry.transcript or not entry.is_rebuild:
         await _save_session(home, config, entry)
         await asyncio.to_thread(gone_names.prepare_next_session, config, folder)
         daily_learning.start_if_due(config, folder, "end" if entry.has_ended else "turn")
@@ -162,8 +166,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
             off_switch.mark_session(home, session.session)
         tracking.drop_session(home, session.session)
         return
-    entries = recent_sessions.read_sessions(home)
-    entry = recent_sessions.find_session(entries, session.session)
+    entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
     screen = TextScreen(log)
     is_cut_off = save_tracking.is_cut_off(session, entry)
     # The changes of shell commands are unknown, so a run that was cut off at work may have made some.
@@ -175,19 +178,15 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
             await save_private.save_lessons(config, session, lessons)
     except (Invalid, TooLarge) as error:  # a retry would be rejected too
         error_log.write_line(home, f"a lesson was not stored: {error.message}")
-    finally:  # save the episode even if the private database is damaged
-        summary = session_summary.summarize(
-            clients.BY_NAME[session.host].title,
-            log,
-            Path(session.folder),
-            screen,
-            is_cut_off=is_cut_off,
-            continued_title=save_tracking.find_continued_title(entries, entry),
-        )
-        if summary is not None and not is_idle:
-            await _save_episode(home, config, session, log, summary, entry)
-        elif any(turn.withheld for turn in transcript.turns) and not transcript.lacks_history:
-            await _retract_episode(home, config, session)
+    client = clients.BY_NAME[session.host].title
+    summary = session_summary.summarize(client, log, Path(session.folder), screen, is_cut_off=is_cut_off)
+    # Without its transcript, a session's turns have no lasting ids, and none is known to be taken back.
+    turn_ids = None
+    if size and transcript.is_recognized and not transcript.is_reported:
+        turn_ids = list(dict.fromkeys(turn.id for turn in transcript.turns if turn.id and not turn.withheld))
+        await _erase_outdated_episode(config, session, transcript, turn_ids)
+    if summary is not None and not is_idle:
+        await _save_episode(config, session, log, summary, turn_ids)
     if entry is not None:
         save_tracking.record_save(home, session, transcript, log, size, is_idle=is_idle)
     try:
@@ -203,19 +202,60 @@ def _has_only_scripted_prompts(config: Settings, transcript: ParsedSession) -> b
     return "script" in senders and "person" not in senders
 
 
-async def _retract_episode(home: Path, config: Settings, session: QueuedSession) -> None:
-    """Retract the episode of a session whose work was all undone. Its later work gets a new one."""
-    with sessions.open_session_state(home, session.session) as state:
-        episode_id = state.episode if state.place == _name_place(config) else None
-    if episode_id is None:
+async def _erase_outdated_episode(
+    config: Settings, session: QueuedSession, transcript: OpenedSession, turn_ids: list[str]
+) -> None:
+    """Erase an episode that was made from a turn that is gone. A revision would keep that text in its history."""
+    with sessions.open_session_state(config.home, session.session) as state:
+        known_id = state.episode if state.place == _name_place(config) else None
+    if state.episode_turns is None:  # an earlier release saved it
+        is_outdated = any(turn.withheld for turn in transcript.turns)
+    else:
+        is_outdated = state.episode_turns != _digest_turns(turn_ids[: state.episode_turns[0]])
+    if not (is_outdated or session.is_rebuild):
         return
+    async with _open_memory(config, Path(session.folder)) as memory:
+        episode = await _find_episode(memory, session, known_id)
+        # If the user has removed it, its id stays, so that it is not stored again.
+        if episode is None and not session.is_rebuild:
+            return
+        if episode is not None:
+            await _erase_episode(memory, config, episode.id)
+    if episode is None or episode.retired_at is None:
+        with sessions.open_session_state(config.home, session.session) as state:
+            state.episode = None
+
+
+def _digest_turns(turn_ids: list[str]) -> tuple[int, str]:
+    return len(turn_ids), ids.uuid8(" ".join(turn_ids))
+
+
+async def _find_episode(memory: _Memory, session: QueuedSession, known_id: str | None) -> Fact | None:
+    """Return a session's episode. Masking or sharing it gives it a new id."""
+    if known_id is not None:
+        with suppress(NotFound):
+            return await memory.call(ShowFact(id=known_id))
+    listing = ListFacts(types=[kept_sessions.TYPE], key=kept_sessions.make_session_key(session.session))
+    return next(iter((await memory.call(listing)).facts), None)
+
+
+async def _erase_episode(memory: _Memory, config: Settings, fact_id: str) -> None:
+    """Erase only this copy of the text. The user has not asked to forget it."""
+    from cortex.ops.erasure import commands, received  # few saves erase anything
+
+    with ExitStack() as stack:
+        contexts = [] if isinstance(memory, Client) else [memory.context]
+        if private_record.has_content(config.private_db):
+            contexts.append(stack.enter_context(closing(open_private_app(config, face="cli", cwd=config.home))).context)
+        for ctx in contexts:
+            if await ctx.database.read(lambda tx: erasure.select_unerased(tx, [fact_id])):
+                await commands.erase_batches(ctx, [fact_id])
+                await received.scrub_erased(ctx)
+                return
     try:
-        async with _open_memory(config, Path(session.folder)) as memory:
-            await memory.call(RetractFact(id=episode_id))
-    except NotFound, Conflict:  # The user has removed it, so it must not be stored again.
-        return
-    with sessions.open_session_state(home, session.session) as state:
-        state.episode = None
+        await memory.call(ForgetFact(id=fact_id))
+    except Forbidden:
+        await memory.call(RetractFact(id=fact_id))
 
 
 def _name_place(config: Settings) -> str:
@@ -227,40 +267,25 @@ def _to_instant(time: str | None) -> Instant | None:
 
 
 async def _save_episode(
-    home: Path,
-    config: Settings,
-    session: QueuedSession,
-    log: SessionLog,
-    summary: SessionSummary,
-    entry: RecentSession | None,
+    config: Settings, session: QueuedSession, log: SessionLog, summary: SessionSummary, turn_ids: list[str] | None
 ) -> None:
+    home = config.home
     folder = Path(session.folder)
     place = _name_place(config)
     with sessions.open_session_state(home, session.session) as state:
         known_id = state.episode if state.place == place else None
     await save_private.place_episodes(config)
-    summary = save_private.remove_forgotten_quotes(config, summary)
-    if entry is not None and entry.lacks_phrases:
-        summary = summary.remove_prompts()
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
-        is_shared = isinstance(memory, Client) or config.is_connection or await is_database_shared(memory.context)
-        if is_shared:
-            summary = structs.replace(summary, asked=[], turn_prompts=[])
-        new = _build_episode_fact(session, summary, episode)
-        fit = partial(_fit_to_database, config, new) if is_shared else lambda _fact_id: new
-        if save_tracking.has_forgotten_more(home, entry):
-            save_queue.enqueue_again(home, session)
-            return
+        new = _build_episode_fact(session, summary, episode, turn_ids or [])
         try:
-            fact_id = await _store_or_revise(memory, fit, known_id, _to_instant(summary.at))
+            fact_id = await _store_or_revise(memory, new, known_id, _to_instant(summary.at))
         except (Invalid, TooLarge, Forbidden) as error:
             if error.reason == "proxy_limit":
                 raise  # The session stays queued, because the limit can be raised.
             # A retry would be rejected too.
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return
-        save_tracking.record_episode(home, session.session, fact_id)
         if fact_id != known_id:
             project = settings.get_default_project(config, folder)
             activity.record_capture(config, session.host, session.session, project, [fact_id])
@@ -269,6 +294,8 @@ async def _save_episode(
     with sessions.open_session_state(home, session.session) as state:
         state.place = place
         state.episode = fact_id
+        if turn_ids is not None or state.episode_turns is None:
+            state.episode_turns = _digest_turns(turn_ids or [])
     hub_sync.start_sync(config, always=True)
 
 
@@ -303,10 +330,10 @@ def _open_transcript(config: Settings, session: QueuedSession) -> OpenedSession:
     return transcript
 
 
-def _build_episode_fact(session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None) -> StoreFact:
-    meta: dict[str, Any] = {"asked": summary.asked} if summary.asked else {}
-    if any(summary.turn_prompts):
-        meta[session_turns.PROMPTS_KEY] = summary.turn_prompts
+def _build_episode_fact(
+    session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, turn_ids: list[str]
+) -> StoreFact:
+    meta = session_turns.name_turns(turn_ids, summary.quoted_turns) if turn_ids else {}
     if summary.changes:
         meta[session_turns.CHANGES_KEY] = to_builtins(summary.changes)
     meta |= {EPISODE: to_builtins(episode)} if episode else {}
@@ -321,23 +348,8 @@ def _build_episode_fact(session: QueuedSession, summary: SessionSummary, episode
     )
 
 
-def _fit_to_database(config: Settings, new: StoreFact, fact_id: str | None) -> StoreFact:
-    """In a shared memory, remove the user's words unless the episode is certain to stay in the private database."""
-    if config.is_connection:
-        return new
-    if save_private.takes_episode(config, fact_id):
-        return structs.replace(new, private=True)
-    return structs.replace(new, content=kept_sessions.remove_prompt_text(new.content))
-
-
-async def _store_or_revise(
-    memory: _Memory, fit: Callable[[str | None], StoreFact], known_id: str | None, at: Instant | None
-) -> str:
-    """Store a session's fact, or revise it with the session's latest activity. Return its id.
-
-    `fit` returns the fact as it may be stored under an id, or as a new one.
-    """
-    new = fit(known_id)
+async def _store_or_revise(memory: _Memory, new: StoreFact, known_id: str | None, at: Instant | None) -> str:
+    """Store a session's fact, or revise it with the session's latest activity. Return its id."""
     if known_id is None:
         return (await memory.call(new)).id
     revision = ReviseFact(id=known_id, content=new.content, meta=new.meta, valid_from=at)
@@ -348,7 +360,7 @@ async def _store_or_revise(
         except NotFound:
             # Forgetting a lesson stores its episode again, with a new id. So does sharing the episode.
             for copy in (await memory.call(ListFacts(types=[kept_sessions.TYPE], key=new.key))).facts:
-                return (await memory.call(structs.replace(revision, id=copy.id, content=fit(copy.id).content))).id
+                return (await memory.call(structs.replace(revision, id=copy.id))).id
     return known_id
 
 

@@ -1,19 +1,16 @@
 """Saving to the private database: lessons, rules, candidates, conversations and the clients' notes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any
-
-import apsw
-from msgspec import convert, to_builtins
 
 from cortex.app import open_private_app
 from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.client.client import Client
-from cortex.db.connect import Tx, connect_reader, query_value
+from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
@@ -40,7 +37,7 @@ from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
 from cortex.sessions import session_summary, undone
-from cortex.sessions.session_summary import Lesson, SessionSummary
+from cortex.sessions.session_summary import Lesson
 from cortex.sessions.transcripts import rules
 from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings
@@ -84,32 +81,6 @@ def _keep_stored_wordings(tx: Tx, project: str, lessons: list[Lesson]) -> list[L
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
     lesson_ids = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
     return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
-
-
-def remove_forgotten_quotes(config: Settings, summary: SessionSummary) -> SessionSummary:
-    """Keep the quotes of forgotten learned facts out of a session that ends or is resumed after the erasure."""
-    if not private_record.has_content(config.private_db):
-        return summary
-    try:
-        with closing(connect_reader(config.private_db, busy_timeout_ms=config.busy_timeout_ms)) as tx:
-            quotes = forgotten_quotes.read_forgotten(tx, config)
-    except (apsw.Error, CortexError) as error:
-        error_log.write_line(config.home, f"a session is saved without its prompts: {config.private_db}: {error}")
-        return summary.remove_prompts()
-    return summary if quotes is None else convert(quotes.remove_from(to_builtins(summary)), SessionSummary)
-
-
-def takes_episode(config: Settings, fact_id: str | None) -> bool:
-    """Check whether the private database has this episode. Without an id, check whether it takes the new ones."""
-    if not private_record.has_content(config.private_db):
-        return False
-    try:
-        with closing(connect_reader(config.private_db, busy_timeout_ms=config.busy_timeout_ms)) as tx:
-            if fact_id is None:
-                return private_record.keeps_episodes(tx)
-            return query_value(tx, "SELECT 1 FROM fact WHERE id = ? AND erased_at IS NULL", (fact_id,)) is not None
-    except apsw.Error, CortexError:  # the store reports it
-        return False
 
 
 async def place_episodes(config: Settings) -> None:

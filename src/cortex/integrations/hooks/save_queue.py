@@ -67,6 +67,8 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     has_ended: bool = False
     # True if no hook queued it, because it stopped without an event.
     is_abandoned: bool = False
+    # True if `forget` has erased its episode because of a turn. `session` is then only the end of the id.
+    is_rebuild: bool = False
 
 
 class QueuedConversation(Struct, frozen=True, kw_only=True):

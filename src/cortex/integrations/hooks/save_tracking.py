@@ -3,6 +3,9 @@
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec import structs
+
+from cortex.base.system.client_folders import locate_client_folders
 from cortex.base.system.files import stat_or_none
 from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.save_queue import QueuedSession
@@ -11,8 +14,10 @@ from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions import unfinished
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog
-from cortex.sessions.transcripts.endings import read_ending
-from cortex.sessions.transcripts.files import locate_transcript
+from cortex.sessions.transcripts.clients import ADAPTERS
+from cortex.sessions.transcripts.endings import read_ending, read_header
+from cortex.sessions.transcripts.files import find_folder, list_folder, locate_transcript
+from cortex.sessions.transcripts.lines import READ_ERRORS
 
 
 def is_cut_off(session: QueuedSession, entry: RecentSession | None) -> bool:
@@ -61,20 +66,17 @@ def record_save(
                     save_queue.enqueue_conversation(home, entry.host, entry.session, entry.transcript, entry.flags)
 
 
-def find_continued_title(entries: list[RecentSession], entry: RecentSession | None) -> str:
-    titles = {other.session: other.title for other in entries}
-    return next(filter(None, map(titles.get, entry.continues if entry else [])), "")
-
-
-def has_forgotten_more(home: Path, entry: RecentSession | None) -> bool:
-    """Check whether a `forget` has changed a session's entry since it was read."""
-    current = entry and recent_sessions.find_session(recent_sessions.read_sessions(home), entry.session)
-    return bool(entry and current and (current.forgotten, current.since) != (entry.forgotten, entry.since))
-
-
-def record_episode(home: Path, session_id: str, episode_id: str) -> None:
-    if not recent_sessions.locate_list(home).exists():
-        return
-    with recent_sessions.change_sessions(home) as entries:
-        if entry := recent_sessions.find_session(entries, session_id):
-            entry.episode = episode_id
+def locate_session(home: Path, queued: QueuedSession) -> QueuedSession | None:
+    """Find the session whose episode is to be rebuilt, of which only the end of the id is known. Raises OSError."""
+    for entry in recent_sessions.read_sessions(home, with_expired=True):
+        if entry.session.endswith(queued.session) and entry.transcript:
+            return structs.replace(queued, session=entry.session, folder=entry.folder, transcript=entry.transcript)
+    places = {name: path for name, path in locate_client_folders(Path.home()).items() if path}
+    groups = (group for adapter in ADAPTERS.values() for group in adapter.list_transcripts(places, list_folder))
+    for path in (path for group in groups for path in group.paths):
+        with suppress(*READ_ERRORS):
+            header = read_header(path, needs_folder=not find_folder(path))
+            if header and header.id.endswith(queued.session) and not header.is_subagent:
+                folder = header.folder or find_folder(path)
+                return structs.replace(queued, session=header.id, folder=folder, transcript=str(path))
+    return None

@@ -57,6 +57,8 @@ class Session(Struct):
     saved: float = 0.0
     place: str = ""
     episode: str | None = None
+    # The number of the turns that the episode was made from, and a digest of their ids.
+    episode_turns: tuple[int, str] | None = None
     # True if the code map has not been shown yet, because the index was not ready.
     lacks_map: bool = False
     # True if the briefing omitted facts and no prompt has been matched since.

@@ -30,6 +30,7 @@ from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
 from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.sessions.opened import EXPIRED_ORDERS
+from cortex.memory.sessions.session_turns import omit_turn_ids
 from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.ops.facts.pin import PinResult
 from cortex.ops.facts.read import FactHistory, FactPage, FactView
@@ -192,7 +193,7 @@ def _format_fact(fact: Fact, now: datetime) -> list[str]:
         value = getattr(fact, name)
         if value is not None:
             lines.append(f"  {name}: {_format_scalar(value)}")
-    if (meta := strip_links(strip_records(fact.meta))) is not None:
+    if (meta := strip_links(strip_records(omit_turn_ids(fact.meta)))) is not None:
         lines.append(f"  meta: {_format_scalar(meta)}")
     if isinstance(fact, FactView):
         lines += [f"  person: {format_label(fact.person)}"] if fact.person else []

@@ -34,10 +34,11 @@ OVERLAPPING_SESSIONS_MAX = 10
 CAUSE_CHARS = 180
 
 
-def read_candidates(source: FactSource, view: TimeView, place: str) -> Iterator[Fact]:
-    """Yield the episodes that may have changed `place`, latest first."""
+def read_candidates(source: FactSource, view: TimeView, place: str, private: FactSource) -> Iterator[Fact]:
+    """Yield the episodes that may have changed `place`, latest first, with the prompts that `private` keeps."""
     literal = choose_literal(place.partition(":")[0] or place)
-    return queries.read_facts(source.tx, model.EPISODE, source.filters, view, touching=literal)
+    facts = queries.read_facts(source.tx, model.EPISODE, source.filters, view, touching=literal)
+    return (session_turns.join_prompts(private, view, fact) for fact in facts) if place else facts
 
 
 def find_changes(candidates: Iterable[Fact], place: str) -> Iterator[Episode]:
@@ -61,7 +62,9 @@ def find_named_changes(
         changes = [
             episode.change
             for source in keep_vouched(sources)
-            for episode in islice(find_changes(read_candidates(source, view, place), place), COMPARED_CHANGES_MAX)
+            for episode in islice(
+                find_changes(read_candidates(source, view, place, sources[-1]), place), COMPARED_CHANGES_MAX
+            )
             if episode.change
         ]
         paths = {change.path for change in changes}

@@ -7,8 +7,8 @@ identifier counts. The weights were tuned on recorded sessions (docs/reference/a
 
 import math
 import unicodedata
-from collections.abc import Sequence
-from functools import cached_property
+from collections.abc import Callable, Sequence
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cortex.base import limits, times
@@ -86,9 +86,10 @@ class _Episode(NamedTuple):
     tx: Tx
     reader: Reader
     row: int
+    join_prompts: Callable[[Fact], Fact]
 
     def read_fact(self) -> Fact:
-        return gated.read_row(self.tx, self.reader, self.row, limits.RECALL_FACT_CHARS)
+        return self.join_prompts(gated.read_row(self.tx, self.reader, self.row, limits.RECALL_FACT_CHARS))
 
 
 def match_turns(
@@ -105,10 +106,10 @@ def match_turns(
         matches = [match for match in matches if match.score >= IDENTIFIER_SCORE_MIN]
         hits = []
         for (tx, filters), search in zip(sources, vectors.prompt, strict=False):
-            if rows := [episode.row for episode in episodes if episode.tx is tx]:
+            if rows := {episode.row: episode for episode in episodes if episode.tx is tx}:
                 narrow = build_vector_filter(filters, view, None)
-                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=rows, each_passage=True)
-                hits += [(vectors.rescale_hit(hit), _Episode(tx, filters.reader, hit.revision_id)) for hit in nearest]
+                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=list(rows), each_passage=True)
+                hits += [(vectors.rescale_hit(hit), rows[hit.revision_id]) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
         matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
     best: dict[str, PromptMatch] = {}
@@ -147,12 +148,13 @@ def _list_code_names(answer: str) -> list[str]:
 
 def _list_latest_episodes(sources: Sequence[FactSource], view: TimeView) -> list[_Episode]:
     dated = []
+    join = partial(session_turns.join_prompts, sources[-1], view)
     for tx, filters in sources:
         narrow = build_vector_filter(filters, view, None)
         sql = f"{_LATEST} AND {narrow.sql} ORDER BY r.valid_from DESC LIMIT {EPISODES_MAX}"
         for number in filters.find_project_numbers(tx) or ():
             rows: Any = tx.execute(sql, narrow.bindings | {"place": number})
-            dated += [(valid_from, _Episode(tx, filters.reader, row)) for valid_from, row in rows]
+            dated += [(valid_from, _Episode(tx, filters.reader, row, join)) for valid_from, row in rows]
     dated.sort(key=lambda pair: pair[0], reverse=True)
     return [episode for _, episode in dated[:EPISODES_MAX]]
 
@@ -265,7 +267,7 @@ class _TurnMatcher:
 
     @cached_property
     def _texts(self) -> list[str]:
-        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, _, row in self._episodes]
+        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, _, row, _ in self._episodes]
 
     def _fold_text(self, text: str) -> str:
         """Remove case, and also accents if the prompt may have some, since its stems have neither."""

@@ -21,7 +21,7 @@ type Sessions = Literal["with", "without", "only"]
 # wrote no title.
 CLIENT = "Session in "
 TITLE_CHARS = 100
-# The labels that start the other lines. Only the title and the PROBLEM lines can be the user's words.
+# The labels that start the other lines. Earlier releases put the user's words in the title and in PROBLEM lines.
 PROBLEM = "Problem"
 PLAN = "Plan"
 CAUSE = "Cause"
@@ -82,28 +82,25 @@ def read_unfinished(content: str) -> str:
     return content.partition(f"\n{UNFINISHED}: ")[2].partition("\n")[0]
 
 
-def remove_prompt_text(content: str) -> str:
-    """Return a saved session without the user's words. Its title then comes from the agent's."""
-    lines = [line for line in content.split("\n") if not line.startswith(f"{PROBLEM}: ")]
-    # A revision may have added lines above the title.
-    start = next((place for place, line in enumerate(lines) if line.startswith(CLIENT)), 0)
-    if start == 0:
-        return "\n".join(lines)
-    rest = "\n".join(lines[start:])
-    return f"{_derive_title(rest)}\n{rest}"
-
-
-def quotes_prompt(content: str) -> bool:
-    return remove_prompt_text(content) != content or _OLDER.match(content) is not None
+def add_title(content: str) -> str:
+    """Give a session's text a title in the agent's words."""
+    return f"{_derive_title(content)}\n{content}"
 
 
 def hide_prompts(content: str) -> str:
-    """Return a saved session without the user's words, also if it has the format of the earliest versions."""
-    older = _OLDER.match(content)
-    if older is None:
-        return remove_prompt_text(content)
-    work = [line for line in content.split("\n") if line.startswith((f"{FILES}: ", f"{COMMITS}: "))]
-    return "\n".join([older[0].removesuffix(". Asked: "), *work])
+    """Return a saved session without the user's words, in whichever format an earlier release saved them."""
+    lines = [line for line in content.split("\n") if not line.startswith(f"{PROBLEM}: ")]
+    if older := _OLDER.match(content):
+        work = [line for line in lines if line.startswith((f"{FILES}: ", f"{COMMITS}: "))]
+        return "\n".join([older[0].removesuffix(". Asked: "), *work])
+    # A revision may have added lines above the title.
+    start = next((place for place, line in enumerate(lines) if line.startswith(CLIENT)), 0)
+    rest = "\n".join(lines[start:])
+    return add_title(rest) if start else rest
+
+
+def quotes_prompt(content: str) -> bool:
+    return hide_prompts(content) != content
 
 
 def _derive_title(content: str) -> str:

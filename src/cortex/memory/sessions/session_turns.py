@@ -1,23 +1,33 @@
 """The turns in the text of an episode, which are embedded and shown one at a time."""
 
-from typing import TYPE_CHECKING, NamedTuple
+import base64
+from collections.abc import Sequence
+from typing import Any, NamedTuple
 
+import msgspec
 from msgspec import Struct, structs
 
+from cortex.base import ids
+from cortex.base.quoting import abridge
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.gate import gated
+from cortex.memory.gate.filters import Filters
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
+from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions, turns
 
-if TYPE_CHECKING:
-    from cortex.memory.model import Fact
-
-
-# This `meta` key lists the ids of the turns that an episode was made from.
-TURNS_KEY = "turn_ids"
-# This one lists the first prompt and the last few.
+# This `meta` key holds the `NamedTurns`.
+TURNS_KEY = "cortex.turns"
+# A longer session names no turns, because `meta` has a size limit. It then belongs to every turn of its session.
+NAMED_TURNS_MAX = 1_000
+# These keys have the user's words: the first prompt and the last few, and the beginning of each quoted turn's prompt.
+# They are joined when an episode is read. Only earlier releases stored them.
 ASKED_KEY = "asked"
-# This one lists the beginning of each turn's prompt.
 PROMPTS_KEY = "turn_prompts"
 PROMPT_CHARS = 100
+_ASKED_CHARS = 140
+_LAST_PROMPTS = 3
 # This one lists the `TurnChanges`.
 CHANGES_KEY = "changes"
 EMBEDDED_ANSWER_CHARS = 350
@@ -33,6 +43,13 @@ class SavedTurn(NamedTuple):
     end: int
     answer: str
     prompt: str = ""
+
+
+class NamedTurns(Struct, frozen=True):
+    """The ids of an episode's turns in Base32, and the id of each turn in `split_turns`."""
+
+    packed: str = ""
+    quoted: list[str] = []
 
 
 class TurnChanges(Struct, frozen=True, omit_defaults=True):
@@ -54,23 +71,67 @@ def has_turns(content: str) -> bool:
 
 def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
     """Split a saved session into turns. `prompts` is ignored unless it lists one prompt for each turn."""
-    turns = [SavedTurn(*match.span(), match[1]) for match in _TURN().finditer(content)]
-    if not isinstance(prompts, list) or len(prompts) != len(turns):
-        return turns
-    return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(turns, prompts, strict=True)]
+    saved = [SavedTurn(*match.span(), match[1]) for match in _TURN().finditer(content)]
+    if not isinstance(prompts, list) or len(prompts) != len(saved):
+        return saved
+    return [turn._replace(prompt=str(prompt)[:PROMPT_CHARS]) for turn, prompt in zip(saved, prompts, strict=True)]
+
+
+def name_turns(turn_ids: Sequence[str], quoted: list[str]) -> dict[str, Any]:
+    """Return the `meta` that names an episode's turns."""
+    packed = bytes.fromhex(ids.to_hex("".join(turn_ids))) if len(turn_ids) <= NAMED_TURNS_MAX else b""
+    return {TURNS_KEY: msgspec.to_builtins(NamedTurns(base64.b32encode(packed).decode(), quoted))}
+
+
+def read_named_turns(fact: Fact) -> tuple[list[str], list[str]]:
+    """Return the ids of all turns of an episode, and of those that it quotes."""
+    if not kept_sessions.is_saved_session(fact.type, fact.key):
+        return [], []
+    try:
+        named = msgspec.convert((fact.meta or {}).get(TURNS_KEY, {}), NamedTurns)
+        digits = base64.b32decode(named.packed).hex()
+    except ValueError, msgspec.ValidationError:  # callers can put any value in `meta`
+        return [], []
+    return [ids.add_dashes(digits[start : start + 32]) for start in range(0, len(digits), 32)], named.quoted
 
 
 def list_turn_ids(fact: Fact) -> list[str]:
     """Return the ids of an episode's turns. One that an earlier release saved names none."""
-    listed = (fact.meta or {}).get(TURNS_KEY) if kept_sessions.is_saved_session(fact.type, fact.key) else None
-    return [str(turn_id) for turn_id in listed] if isinstance(listed, list) else []
+    return read_named_turns(fact)[0]
 
 
-def hide_prompts[F: "Fact"](fact: F) -> F:
+def omit_turn_ids(meta: dict[str, Any] | None) -> dict[str, Any] | None:
+    return meta and {name: value for name, value in meta.items() if name != TURNS_KEY}
+
+
+def omit_prompts(meta: dict[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in meta.items() if name not in (ASKED_KEY, PROMPTS_KEY)}
+
+
+def join_prompts[F: Fact](source: FactSource, view: TimeView, fact: F) -> F:
+    """Add to an episode the prompts of those of its turns that the private database keeps and the gate admits."""
+    turn_ids, quoted = read_named_turns(fact)
+    asked = turn_ids[:1] + turn_ids[1:][-_LAST_PROMPTS:]
+    if not (asked or quoted) or not turns.has_kept_turns(source.tx):
+        return fact
+    kept = FactSource(
+        source.tx, Filters(reader=source.filters.reader, projects=None, types=(turns.TYPE,)).admit_turns()
+    )
+    origins = {turns.find_latest_id(source.tx, turn_id): turn_id for turn_id in {*asked, *quoted}}
+    visible = gated.read_visible([kept], view, list(origins))
+    prompts = {origins[turn.id]: " ".join(turns.read_text(turn).prompt.split()) for turn in visible}
+    joined = {
+        ASKED_KEY: [abridge(prompts[turn_id], _ASKED_CHARS) for turn_id in asked if turn_id in prompts],
+        PROMPTS_KEY: [abridge(prompts.get(turn_id, ""), PROMPT_CHARS) for turn_id in quoted],
+    }
+    return structs.replace(fact, meta={name: texts for name, texts in joined.items() if any(texts)} | (fact.meta or {}))
+
+
+def hide_prompts[F: Fact](fact: F) -> F:
     """Return a saved session without the user's words, and any other fact as it is."""
     if not kept_sessions.is_saved_session(fact.type, fact.key):
         return fact
-    meta = fact.meta and {name: value for name, value in fact.meta.items() if name not in (ASKED_KEY, PROMPTS_KEY)}
+    meta = omit_prompts(fact.meta or {})
     return structs.replace(fact, content=kept_sessions.hide_prompts(fact.content), meta=meta or None)
 
 

@@ -6,6 +6,7 @@ links, so they change nothing in the ranking of other facts.
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from cortex.base import ids
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Invalid
 
@@ -48,6 +49,17 @@ def read_text(turn: Fact) -> TurnText:
     if not isinstance(length, int):
         return TurnText(turn.content, "")
     return TurnText(turn.content[:length], turn.content[length + len(_BEFORE_ANSWER) :])
+
+
+def identify_successor(turn_id: str) -> str:
+    return ids.uuid8(f"turn after\n{turn_id}")
+
+
+def find_latest_id(tx: Tx, turn_id: str) -> str:
+    """Return the id of a turn's latest replacement, or its own. That fact may be erased or missing."""
+    while query_value(tx, "SELECT 1 FROM fact WHERE id = ?", (successor := identify_successor(turn_id),)):
+        turn_id = successor
+    return turn_id
 
 
 def name_thread(session: str) -> str:

@@ -32,6 +32,7 @@ from cortex.ops.episodes import messages
 from cortex.ops.episodes.drawing import read_evidence, update_patterns
 from cortex.ops.facts import write, write_guard
 from cortex.ops.operation import Access, Cli, Output, Private, Remote, Serving, Steps, Tool, operation
+from cortex.ops.sources import Sources, open_sources
 
 
 @operation(
@@ -106,16 +107,18 @@ async def list_episodes(ctx: Context, request: messages.ListEpisodes) -> message
     filters = _build_filters(ctx, fields.list_projects(ctx, request.project, every=request.all_projects))
     place = request.at and ctx.caller.locate_place(request.at)
 
-    def read(tx: Tx) -> messages.EpisodeList:
+    def read(sources: list[FactSource], _now: str) -> messages.EpisodeList:
+        tx = sources[0].tx
         view = TimeView(compute_effective_now(tx, ctx.now()))
-        facts = changes.read_candidates(FactSource(tx, filters.adapt_to(tx)), view, place or "")
+        facts = changes.read_candidates(FactSource(tx, filters.adapt_to(tx)), view, place or "", sources[-1])
         if query := request.query:
             facts = (one for one in facts if _has_words(model.read_episode(one), query, read_title(one.content)))
         episodes = changes.find_changes(facts, place) if place else map(model.read_titled_episode, facts)
         wanted = (one for one in episodes if request.outcome in (None, one.outcome))
         return messages.EpisodeList(episodes=list(islice(wanted, request.limit)))
 
-    return await ctx.database.read(read)
+    sources = await open_sources(ctx) if place and ctx.local_projects is None else Sources((ctx,))
+    return await sources.read(filters, read)
 
 
 @operation(

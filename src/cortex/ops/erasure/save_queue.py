@@ -11,6 +11,8 @@ from cortex.base.system import files
 from cortex.errors import Unavailable
 from cortex.memory.erasure.erasure_plan import ForgottenText
 from cortex.memory.facts import text_lines
+from cortex.memory.model import Fact
+from cortex.memory.sessions import kept_sessions
 from cortex.settings import Settings, state_files
 from cortex.settings.project_detection import USER
 
@@ -21,6 +23,22 @@ def list_entries(settings: Settings) -> list[Path]:
     row = next(row for row in state_files.STATE_FILES if row.name == "save queue")
     # An inaccessible entry is no folder, and so is reported as one that may still have the text.
     return [path for folder in state_files.list_paths(settings, row) for path in folder.rglob("*") if not path.is_dir()]
+
+
+def queue_rebuild(settings: Settings, episode: Fact) -> None:
+    """Have the hooks save a session's episode again from its transcript, unless it is retracted. Raises OSError."""
+    folder = settings.home / "hooks" / "waiting"
+    if episode.retired_at is not None or episode.source is None or not folder.parent.is_dir():
+        return
+    memory = {"db": str(state_files.locate_shared_database(settings))}
+    if settings.url is not None and not settings.is_connection:
+        memory = {"url": settings.url}
+    flags = {**memory, "project": episode.project, "agent": episode.actor}
+    entry = dict.fromkeys(("folder", "transcript", "prompt", "answer"), "")
+    ending = str(episode.key).removeprefix(kept_sessions.KEY_PREFIX)
+    fields = {"host": episode.source, "session": ending, "flags": flags, "is_rebuild": True, "is_abandoned": True}
+    folder.mkdir(mode=0o700, exist_ok=True)
+    files.replace_atomically(folder / f"{episode.id}.json", msgspec.json.encode(entry | fields))
 
 
 def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:

@@ -39,7 +39,7 @@ from cortex.memory.model import (
 )
 from cortex.memory.recall import ranks
 from cortex.memory.search import near_duplicates
-from cortex.memory.sessions import turns
+from cortex.memory.sessions import session_turns, turns
 from cortex.memory.sessions.opened import OpenedConversation
 from cortex.memory.updates.reading import Source
 from cortex.memory.versions import replacements, slots
@@ -128,7 +128,7 @@ class ShowFact(Request[FactView], frozen=True, kw_only=True):
     mcp=Tool("memory", title="Show a fact", hidden=("by_prefix",)),
     http=("GET /v1/facts/{id}",),
     access=Access(confined=True),
-    steps=Steps(repository="facts"),
+    steps=Steps(joins_prompts=True, repository="facts"),
     private=Private(route="show", shared_ids="report"),
     terminal=Terminal(takes_user=True),
     example={"id": "4f3a9c2e"},
@@ -232,7 +232,7 @@ def _read_entry(tx: Tx, fact: Fact) -> Entry:
         (fact.id, fact.revision),
     ).fetchone()
     assert row is not None
-    meta = fact.meta if stored.read_records(fact.meta) else None
+    meta = fact.meta if stored.read_records(fact.meta) or session_turns.TURNS_KEY in (fact.meta or ()) else None
     return Entry(origin=row[0], idx=row[1], digest=row[2] or "", salt=row[3], meta=meta, restored_by=row[4])
 
 
@@ -262,6 +262,7 @@ class ReadHistory(Request[FactHistory], frozen=True, kw_only=True):
     mcp=Tool("all", title="Read a fact's history"),
     http=("GET /v1/facts/{id}/history",),
     access=Access(confined=True),
+    steps=Steps(joins_prompts=True),
     private=Private(route="history", shared_ids="report"),
     terminal=Terminal(takes_user=True),
 )
@@ -387,7 +388,7 @@ class _CursorState(Struct, frozen=True, array_like=True, omit_defaults=True):
         "POST /v1/list",
     ),
     access=Access(confined=True),
-    steps=Steps(follows_renames=True, repository="listing", labels="filter"),
+    steps=Steps(follows_renames=True, joins_prompts=True, repository="listing", labels="filter"),
     private=Private(route="facts"),
     remote=Remote(outage_flag="incomplete"),
     terminal=Terminal(lists="facts", empty=lambda _project: FactPage(facts=[], next=None), takes_user=True),

@@ -27,8 +27,9 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
         if request.include_private is False:
             raise Invalid("cannot leave out private facts: the project `user` is private", "omit --no-include-private")
         return await both.private(request)
-    has_private = includes_private(request)
-    request = structs.replace(request, include_private=None)  # each database exports only its own facts
+    has_private = request.includes_private()
+    if both.is_remote:  # a server has none of these private facts
+        request = structs.replace(request, include_private=None)
     if not has_private:
         omitted = await _count_private(both, request)
         return structs.replace(await both.shared(request), omitted_private=omitted)
@@ -42,10 +43,6 @@ async def export(both: BothFiles, request: ExportFacts) -> ExportReport:
         path = await asyncio.to_thread(_join_exports, both.ctx, request, parts)
     retracted = shared.omitted_retracted + private.omitted_retracted
     return structs.replace(shared, facts=shared.facts + private.facts, path=path, omitted_retracted=retracted)
-
-
-def includes_private(request: ExportFacts) -> bool:
-    return request.all_projects if request.include_private is None else request.include_private
 
 
 async def export_private(private: Context, request: ExportFacts) -> ExportReport:

@@ -43,7 +43,6 @@ from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
 _PRIVATE_META = (
     captured.ORIGIN_KEY,
     captured.SESSION_KEY,
-    session_turns.PROMPTS_KEY,
     QUOTE_KEY,
     UNCONFIRMED_KEY,
     UNSHARED_KEY,
@@ -243,13 +242,10 @@ async def _check_key(both: BothFiles, fact: Fact, name: str) -> None:
 
 def _make_store(fact: Fact, replaces: list[str]) -> StoreFact:
     """Build the store request. Drop client tags, since they would hide the fact from every user of that client."""
+    fact = session_turns.hide_prompts(fact)
     own_tags = {captured.make_memory_tag(client) for client in captured.FOLLOWED_CLIENTS}
     meta = {key: value for key, value in (fact.meta or {}).items() if key not in (*_PRIVATE_META, SHARED_AS_KEY)}
     values = {name: getattr(fact, name) for name in FACT_FIELDS}
-    if kept_sessions.is_saved_session(fact.type, fact.key):
-        # The hooks never save prompts in a shared database either.
-        meta.pop("asked", None)
-        values["content"] = kept_sessions.remove_prompt_text(fact.content)
     values |= {"tags": [tag for tag in fact.tags if tag not in own_tags], "meta": meta or None}
     values["valid_from"] = fact.stated_at  # or it would seem older than a fact that its repeat has overruled
     if QUOTE_KEY in (fact.meta or ()):

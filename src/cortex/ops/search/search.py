@@ -110,7 +110,7 @@ _NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, n
         "GET /v1/search",
     ),
     access=Access(confined=True),
-    steps=Steps(follows_renames=True, repository="facts"),
+    steps=Steps(follows_renames=True, joins_prompts=True, repository="facts"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
     terminal=Terminal(

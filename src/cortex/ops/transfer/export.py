@@ -21,6 +21,7 @@ from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.review import exporting
+from cortex.memory.sessions import session_turns
 from cortex.memory.versions import histories
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -86,6 +87,9 @@ class ExportFacts(Request[ExportReport], frozen=True, kw_only=True):
         narrowed = self.types or self.tags or self.meta or self.project_prefix or self.believed_only
         return self.all_projects and self.choose_format() == "jsonl" and not (narrowed or self.history)
 
+    def includes_private(self) -> bool:
+        return self.all_projects if self.include_private is None else self.include_private
+
     def choose_format(self) -> str:
         output = (self.output or "").lower()
         return self.format or ("csv" if output.endswith(".csv") else "jsonl")
@@ -129,7 +133,7 @@ async def export_facts(ctx: Context, request: ExportFacts) -> ExportReport:
             count = _write_target(tx, filters, Path(request.output), request, ctx)
             path = str(Path(request.output).absolute())
         elif ctx.emit is not None:
-            count = max(_write_facts(tx, filters, request, ctx.emit, ctx.now()), default=0)
+            count = max(_write_facts(tx, filters, request, ctx.emit, ctx), default=0)
         else:
             raise Invalid("the export has no destination", "pass `output`")
         reports_retracted = not (request.history or request.nests_retired() or request.believed_only)
@@ -158,6 +162,13 @@ async def build_filters(ctx: Context, request: ExportFacts) -> Filters:
     return filters
 
 
+def _choose_screen(ctx: Context, request: ExportFacts) -> Callable[[Fact], Fact]:
+    """The prompts that earlier releases stored in episodes are private, also in the shared database."""
+    if ctx.settings.is_private_file or (ctx.caller.grant.key is None and request.includes_private()):
+        return lambda fact: fact
+    return session_turns.hide_prompts
+
+
 def count_retracted(tx: Tx, filters: Filters) -> int:
     condition, bindings = filters.to_sql()
     return query_integer(tx, f"SELECT count(*) {lookup.FROM} WHERE {condition} AND {pages.IS_RETRACTED}", bindings)
@@ -165,17 +176,17 @@ def count_retracted(tx: Tx, filters: Filters) -> int:
 
 def _write_target(tx: Tx, filters: Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
     if request.format == "markdown":
-        return export_markdown.write_folder(tx, filters, target, ctx)
+        return export_markdown.write_folder(tx, filters, target, ctx, _choose_screen(ctx, request))
     count = 0
     with files.create_file(target) as file:
-        for count in _write_facts(tx, filters, request, file.write, ctx.now()):
+        for count in _write_facts(tx, filters, request, file.write, ctx):
             if count % EXPORT_PROGRESS_FACTS == 0:
                 ctx.progress(count, 0, target.name)
     return count
 
 
 def _write_facts(
-    tx: Tx, filters: Filters, request: ExportFacts, write: Callable[[bytes], object], now: str
+    tx: Tx, filters: Filters, request: ExportFacts, write: Callable[[bytes], object], ctx: Context
 ) -> Iterator[int]:
     """Write the facts, yielding the running count after each one."""
     as_csv = request.choose_format() == "csv"
@@ -184,17 +195,18 @@ def _write_facts(
     reader = filters.reader
     condition, bindings = filters.to_sql()
     current = _IS_LAST_REVISION if request.history else "r.retired_at IS NULL"
-    retired = RetiredRevisions(tx, filters) if request.nests_retired() else None
+    screen = _choose_screen(ctx, request)
+    retired = RetiredRevisions(tx, filters, screen) if request.nests_retired() else None
     mark = partial(exporting.mark_for_export, decisions=exporting.read_all_decisions(tx))
     neighbours = histories.map_neighbours(tx)
-    view = TimeView(compute_effective_now(tx, now))
+    view = TimeView(compute_effective_now(tx, ctx.now()))
     # Order by `rev`, not by arrival. Among a key's values with the same date, `rev` decides which is current.
     rows: Any = tx.execute(
         f"SELECT r.id, r.fact_id {lookup.FROM} WHERE {condition} AND {current} ORDER BY r.rev", bindings
     )
     for count, (row_id, fact_id) in enumerate(rows, start=1):
         revisions = gated.read_history(tx, reader, fact_id) if request.history else [gated.read_row(tx, reader, row_id)]
-        revisions = [exporting.add_versions(one, neighbours) for one in revisions]
+        revisions = [exporting.add_versions(screen(one), neighbours) for one in revisions]
         for revision in sorted(map(mark, revisions), key=lambda one: one.retired_at is None):
             not_current = validity.explain_not_current(tx, revision, view)
             write(encode_row(revision, not_current) if as_csv else encode_line(revision, not_current, retired))

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 import msgspec
@@ -29,7 +29,7 @@ _NAME_CHARS_MAX = 40
 _RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex|template|")
 
 
-def write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context) -> int:
+def write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context, screen: Callable[[Fact], Fact]) -> int:
     """Create the folder `target` atomically. Return the number of facts written."""
     condition, bindings = filters.to_sql()
     rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
@@ -41,7 +41,7 @@ def write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context) -> int:
         for project in (str(name) for (name,) in rows):
             header = exported.ExportHeader(project, export_id, FACTS_FORMAT)
             for suffix, title, facts in _plan_files(tx, structs.replace(filters, projects=(project,)), now, decisions):
-                text = exported.format_file(header, project + title, facts)
+                text = exported.format_file(header, project + title, list(map(screen, facts)))
                 files.write_atomically(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
                 count += len(facts)
                 ctx.progress(count, 0, target.name)

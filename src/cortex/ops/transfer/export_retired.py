@@ -6,6 +6,7 @@ cannot have their own lines, because programs treat every line as an unretracted
 
 import math
 from collections import Counter, defaultdict, deque
+from collections.abc import Callable
 
 import msgspec
 
@@ -26,7 +27,8 @@ _FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
 class RetiredRevisions:
     """Spreads retired revisions evenly over the lines of their own project, so that filtering by project is safe."""
 
-    def __init__(self, tx: Tx, filters: Filters) -> None:
+    def __init__(self, tx: Tx, filters: Filters, screen: Callable[[Fact], Fact]) -> None:
+        self._screen = screen
         self._tx = tx
         self._reader = filters.reader
         self._lines_left: Counter[str] = Counter()
@@ -57,7 +59,7 @@ class RetiredRevisions:
         taken: deque[msgspec.Raw] = deque()
         for fact_id in fact_ids:
             history = [one for one in gated.read_history(self._tx, self._reader, fact_id) if one.retired_at is not None]
-            for revision in history[::-1][: IMPORT_REVISIONS_MAX - 1]:
+            for revision in map(self._screen, history[::-1][: IMPORT_REVISIONS_MAX - 1]):
                 encoded = msgspec.json.encode({name: getattr(revision, name) for name in _FIELDS})
                 if len(encoded) > room:
                     break

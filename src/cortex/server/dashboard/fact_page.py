@@ -14,6 +14,7 @@ from cortex.memory.gate.browsing import Sharing
 from cortex.memory.gate.labels import has_state
 from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY
 from cortex.memory.sessions import kept_sessions, turns
+from cortex.memory.sessions.session_turns import omit_turn_ids
 from cortex.ops.activity import kept_turns
 from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.ops.agents import agents
@@ -78,7 +79,11 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         person=_name_person(stored),
         admission=(fact.admission or "").removesuffix(HOW_TO_VOTE),
         awaits_review=_awaits_review(fact, request.context.now()),
-        data={name: value for name, value in (strip_records(fact.meta) or {}).items() if name != PROPOSAL_KEY},
+        data={
+            name: value
+            for name, value in (strip_records(omit_turn_ids(fact.meta)) or {}).items()
+            if name != PROPOSAL_KEY
+        },
         lacks_prompts=lacks_prompts,
         related=await _read_related_texts(request, fact),
         votes=votes,
