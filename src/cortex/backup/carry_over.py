@@ -28,12 +28,13 @@ from cortex.ingest.imports import statements
 from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
 from cortex.ingest.notes.changes import find_note_text
 from cortex.ledger import chain
+from cortex.ledger.mark_entries import REWOUND
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines
-from cortex.memory.facts import lookup, pins, team
+from cortex.memory.facts import lookup, marks, pins, team
 from cortex.memory.facts.application_data import HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
@@ -41,7 +42,7 @@ from cortex.memory.learned.records import revert_run
 from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.projects import projects
-from cortex.memory.sessions import captured, kept_sessions
+from cortex.memory.sessions import captured, hidden_turns, kept_sessions
 from cortex.memory.state_records import (
     CARRIED_DISMISSALS,
     DROPPED_RETRACTIONS,
@@ -207,6 +208,8 @@ class CarryOver:
                 hub.forget_hub(tx)
                 self.changes.append(HUB_UNSET)
             self._keep_policy(tx)
+            if not self._side.is_other_memory and marks.is_in_use(self._side.current, REWOUND):
+                self._record_change(tx, partial(hidden_turns.carry_marks, replaced=self._side.current))
         if not restore_forgotten:
             self._flag_kept_facts(tx)
             self._copy_message_records(tx)

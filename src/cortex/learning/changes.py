@@ -15,6 +15,7 @@ from cortex.learning.target import LearnTarget
 from cortex.ledger.chain import LogAppender
 from cortex.memory.learned.records import SHOWN_CHARS_MAX
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.sessions.turn_links import TurnLink, write_links
 from cortex.memory.state_records import (
     ASSESSMENTS,
     FACT_ORIGINS,
@@ -44,6 +45,7 @@ class ReplyRecords(Struct):
     repeats: dict[tuple[str, str], UserRepeat] = {}
     judged: dict[str, JudgedFact] = {}
     assessments: dict[str, Assessment] = {}
+    links: list[TurnLink] = []
 
 
 class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"):
@@ -59,6 +61,7 @@ class ReplyApplied(Command[None], frozen=True, kw_only=True, tag="reply_applied"
         for stored in FactsStored(actor=self.actor, at=self.at, facts=self.facts).apply(tx, log):
             # The model has just compared it with the nearest facts.
             JUDGED_FACTS.write(tx, stored.id, JudgedFact(run=self.run.run, recorded_at=stored.recorded_at))
+        write_links(tx, log, self.records.links)
         READ_TURNS.write_all(tx, self.records.turns)
         FACT_ORIGINS.write_all(tx, self.records.origins)
         USER_REPEATS.write_all(tx, self.records.repeats)

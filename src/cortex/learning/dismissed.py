@@ -171,18 +171,17 @@ def _prepare_wordings(text: str, quote: str) -> list[JudgedText]:
 
 
 def _compare(decision: _Decision, wordings: list[JudgedText], turn: UserTurn, hashed: set[str]) -> DismissalCheck:
-    is_same = turn.id in decision.origins or not hashed.isdisjoint(decision.ids)
+    is_repeat = not turn.ids.isdisjoint(decision.repeats)
+    is_same = not turn.ids.isdisjoint(decision.origins) or not hashed.isdisjoint(decision.ids)
     grades = {judge_statements(one, other) for one in wordings for other in decision.wordings}
     if is_same or "identical" in grades:
         if decision.dismissal.at is None:  # the turn may be later than the decision
             return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)
         return DismissalCheck(is_dismissed=True, doubt=None)
     if decision.dismissal.fact is None:
-        return DismissalCheck(
-            is_dismissed=False, doubt=_REPEATS_ERASED if turn.id in decision.repeats else MAY_BE_ERASED
-        )
+        return DismissalCheck(is_dismissed=False, doubt=_REPEATS_ERASED if is_repeat else MAY_BE_ERASED)
     overlaps = any(_share_words(one, other) for one in wordings for other in decision.wordings)
-    if any(grades) or overlaps or turn.id in decision.repeats:
+    if any(grades) or overlaps or is_repeat:
         return DismissalCheck(is_dismissed=False, doubt=_RESEMBLES)
     return DismissalCheck(is_dismissed=False, doubt=None)
 

@@ -33,14 +33,13 @@ from cortex.memory.learned.records import SHOWN_CHARS_MAX, Quote
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.search.word_stems import extract_stems
 from cortex.memory.sessions import captured
+from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, ReadTurn, UserRepeat
 from cortex.memory.statements.identity import identify_statement
 from cortex.ops.facts.write import NewFact, decide
 
 QUOTE_TOO_SHORT = "The quote is too short to support it."
 CONTRADICTS_LATER = "It contradicts a later fact."
-# A hook may date a rule slightly before the prompt from which it took it. That prompt is not a repeat.
-_SAME_PROMPT_SECONDS = 10
 
 
 class _Evidence(NamedTuple):
@@ -228,6 +227,7 @@ class _Checker:
         self.origins[fact.id] = evidence.turn.id
         self.changes.facts.append(fact)
         self.changes.records.origins[fact.id] = FactOrigin(run=self.changes.report.run, turn=evidence.turn.id)
+        self.changes.records.links.append(TurnLink(fact.id, evidence.turn.id, evidence.session.id, fact.valid_from))
         self.changes.report.learned.append(_describe_fact(fact, evidence, doubt))
         return fact
 
@@ -249,15 +249,17 @@ class _Checker:
         turn = evidence.turn
         key = (fact.id, turn.id)
         if fact.id in self.origins:
-            is_first = self.origins[fact.id] == turn.id
+            is_first = self.origins[fact.id] in turn.ids
         else:
-            is_first = turn.at <= times.add_seconds(fact.valid_from, seconds=_SAME_PROMPT_SECONDS)
-        if is_first or key in self.repeats:
+            is_first = turn.at <= times.add_seconds(fact.valid_from, seconds=captured.SAME_PROMPT_SECONDS)
+        if is_first or key in self.repeats or (fact.id, turn.former_id) in self.repeats:
             return
         if not quotes.is_typed(turn, evidence.quote):
             self.changes.report.notes.append(f"Did not count a repeat of {shorten_id(fact.id)}. {MAY_BE_PASTED}")
             return
         self.repeats.add(key)
+        if fact.id in self.origins:  # a fact that was stored by hand does not depend on the turns that repeat it
+            self.changes.records.links.append(TurnLink(fact.id, turn.id, evidence.session.id))
         shown_at = self.first_shown.get((evidence.session.id, fact.id))
         was_shown = shown_at is not None and shown_at < turn.at
         self.changes.records.repeats[key] = UserRepeat(run=self.changes.report.run, at=turn.at, was_shown=was_shown)

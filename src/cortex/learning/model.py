@@ -1,7 +1,7 @@
 """The data types of `cortex learn`."""
 
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from msgspec import Struct
 
@@ -10,6 +10,9 @@ from cortex.errors import Invalid
 from cortex.memory.learned.daily import ModelRoute
 from cortex.memory.model import StoredFact
 from cortex.memory.state_records import AssessmentKind
+
+if TYPE_CHECKING:
+    from cortex.sessions.rewinds import SessionOutline
 
 # The doubts about a learned fact. Stored facts are recognized by these texts. Several doubts are joined into one.
 MAY_BE_ERASED = "Cortex cannot tell whether this was erased or retracted after you said it."
@@ -24,8 +27,8 @@ class UnusableReply(Invalid):
 class UserTurn(Struct, frozen=True, kw_only=True):
     """One prompt and the start of its answer, as they may be sent to a model.
 
-    `id` has 16 hex digits, and is the same in every copy of the turn, such as a forked session. `prompt` and `answer`
-    are shortened single lines without private text or secrets. `typed` has the parts of `prompt` that show no sign of
+    `id` is the turn's identity, and `former_id` the id in the records of 0.4.0 and earlier. `prompt` and `answer` are
+    shortened single lines without private text or secrets. `typed` has the parts of `prompt` that show no sign of
     having been pasted.
     """
 
@@ -34,6 +37,11 @@ class UserTurn(Struct, frozen=True, kw_only=True):
     prompt: str
     typed: tuple[str, ...]
     answer: str = ""
+    former_id: str = ""
+
+    @property
+    def ids(self) -> set[str]:
+        return {self.id, self.former_id}
 
 
 class SessionDigest(Struct, frozen=True, kw_only=True):
@@ -53,6 +61,7 @@ class Digests(Struct, frozen=True, kw_only=True):
     sessions: list[SessionDigest]
     problems: list[str] = []
     notes: list[str] = []
+    outlines: list[SessionOutline] = []
 
 
 class LanguageModel(Protocol):

@@ -17,6 +17,7 @@ from cortex.learning.target import LearnTarget
 from cortex.learning.transcripts.digests import read_digests
 from cortex.memory.learned.daily import RUN_TOKENS_MIN, to_local_date
 from cortex.memory.sessions.captured import LESSON_TAG
+from cortex.sessions.keeping import follow_rewinds
 
 DEFAULT_DAYS = 30
 # The tidy step gets what the learn step leaves of this budget.
@@ -75,9 +76,12 @@ async def read_sessions(
 ) -> Digests:
     """Digest the transcripts without the stored secrets, which an agent may have recalled and repeated."""
     secrets = await read_secrets(target)
-    return await asyncio.to_thread(
+    digests = await asyncio.to_thread(
         read_digests, target.settings, folder, since=since, clients=clients, skip=skip, secrets=secrets
     )
+    for outline in digests.outlines:  # no hook may have seen a rewind, and its facts must not be sent
+        await follow_rewinds(target.private, outline)
+    return digests
 
 
 async def plan_run(

@@ -4,6 +4,7 @@ A turn's id derives from its prompt's key. A forgotten turn keeps its id, so no 
 turn is screened again from its stored text, so that what `forget` removed from it stays removed.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -19,8 +20,10 @@ from cortex.memory.sessions.turns import TurnText
 from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
-from cortex.sessions import spoken, trusted_clock
+from cortex.ops.private import capturing
+from cortex.sessions import rewinds, spoken, trusted_clock
 from cortex.sessions.opening import OpenedSession
+from cortex.sessions.rewinds import SessionOutline
 from cortex.sessions.spoken import SpokenTurn
 from cortex.sessions.transcripts.model import parse_seconds
 from cortex.settings import Settings, unkept
@@ -36,7 +39,15 @@ async def keep_session(ctx: Context, settings: Settings, session: OpenedSession,
     added = await kept_turns.commit_changes(ctx, changes)
     if any(change.hides_text for change in changes):
         await _scrub(ctx)
+    await follow_rewinds(ctx, rewinds.outline_session(session, client))
     return added
+
+
+async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequence[str] = ()) -> None:
+    """Link a session's facts to their turns. Hide what is rewound, and show again what no longer is."""
+    plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
+    links, changes = await ctx.database.read(plan)
+    await capturing.link_turns(ctx, links, changes)
 
 
 async def erase_outdated(ctx: Context) -> None:
@@ -69,7 +80,7 @@ class _SessionPlan:
     def compare(self, tx: Tx) -> list[TurnChange]:
         """Return the turns to store or replace."""
         # The session's earlier turns may be in another project.
-        thread = conversations.read_thread(tx, SYSTEM_READER, None, self._thread, TimeView(None))
+        thread = conversations.read_thread(tx, SYSTEM_READER.admit_rewound(), None, self._thread, TimeView(None))
         stored = {str((fact.meta or {}).get(turns.ORIGIN_KEY)): fact for fact in thread}
         periods = unkept.list_unkept_periods(self._settings.home, self._client, self._ctx.caller.project)
         periods.append((0, parse_seconds(self._ctx.now()) - _RETENTION_SECONDS))

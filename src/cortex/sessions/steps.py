@@ -35,10 +35,10 @@ async def _drop_undone(call: OperationCall, request: Recall, briefing: Briefing)
         return briefing
     if not rewound:
         return briefing
-    from cortex.sessions import undone  # it parses transcripts, and most recalls do not
+    from cortex.sessions import rewinds  # it parses transcripts, and most recalls do not
 
-    is_stale = await asyncio.to_thread(undone.make_stale_check, call.backend.settings, rewound)
-    facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact)]
+    is_stale = await asyncio.to_thread(rewinds.make_stale_check, call.backend.settings, rewound)
+    facts = [briefings.restore_fact(fact) for fact in briefing.facts if not is_stale(fact.id, fact.key)]
     return briefings.rebuild_briefing(briefing, facts, (), has_query=bool(request.query))
 
 

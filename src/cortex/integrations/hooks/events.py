@@ -53,8 +53,6 @@ _ACTIONS: Mapping[str, HookAction] = {
 SILENT_AFTER_COMPACTION = ("cursor", "vscode", "copilot")
 # These clients run no prompt hook for a goal.
 STARTS_WITHOUT_PROMPT = ("codex",)
-# These clients delete the turns that a rewind undoes from the transcript.
-DELETES_UNDONE_TURNS = ("copilot",)
 # These clients drop the start hook's output when they resume a session.
 _FORGETFUL_ON_RESUME = ("gemini", "copilot")
 _DRIVE = re.compile("/(?=[A-Za-z]:)")  # Cursor writes Windows drives as /c:/Users

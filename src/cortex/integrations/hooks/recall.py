@@ -589,7 +589,7 @@ def _select(files: HookFiles, event: Event, query: HookQuery) -> HookFacts:
 
 
 def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact]:
-    """Leave out what another session has just taken back, and queue the save that retracts it."""
+    """Leave out what another session has just taken back, and queue the save that hides it."""
     if not any(captured.is_from_session(fact.tags, fact.key) for fact in facts):
         return facts
     entries = recent_sessions.read_sessions(config.home)
@@ -600,13 +600,13 @@ def _drop_undone(config: Settings, event: Event, facts: list[Fact]) -> list[Fact
     rewound = [entry for entry in unfinished.list_rewound(config) if entry.session != event.session]
     if not rewound:
         return facts
-    from cortex.sessions import undone  # it parses their transcripts
+    from cortex.sessions import rewinds  # it parses their transcripts
 
     for entry in rewound:
         save_queue.enqueue_again(config.home, save_queue.describe_session(entry, is_abandoned=False))
-    is_stale = undone.make_stale_check(config, rewound)
+    is_stale = rewinds.make_stale_check(config, rewound)
     save_queue.start_saving(config.home)
-    return [fact for fact in facts if not is_stale(fact)]
+    return [fact for fact in facts if not is_stale(fact.id, fact.key)]
 
 
 def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:

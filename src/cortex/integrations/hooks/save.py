@@ -173,20 +173,18 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
     has_worked = bool(log.files or log.commits or log.quiet_commits) or (is_cut_off and log.looked)
     is_idle = _has_only_scripted_prompts(config, transcript) and not has_worked
     try:
-        await save_private.retract_undone(config, session.session, transcript)
-        if not is_idle and (lessons := session_summary.collect_lessons(log, screen)):
-            await save_private.save_lessons(config, session, lessons)
-    except (Invalid, TooLarge) as error:  # a retry would be rejected too
-        error_log.write_line(home, f"a lesson was not stored: {error.message}")
-    client = clients.BY_NAME[session.host].title
-    summary = session_summary.summarize(client, log, Path(session.folder), screen, is_cut_off=is_cut_off)
-    # Without its transcript, a session's turns have no lasting ids, and none is known to be taken back.
-    turn_ids = None
-    if size and transcript.is_recognized and not transcript.is_reported:
-        turn_ids = list(dict.fromkeys(turn.id for turn in transcript.turns if turn.id and not turn.withheld))
-        await _erase_outdated_episode(config, session, transcript, turn_ids)
-    if summary is not None and not is_idle:
-        await _save_episode(config, session, log, summary, turn_ids)
+        lessons = [] if is_idle else session_summary.collect_lessons(log, screen)
+        await save_private.save_session_facts(config, session, transcript, lessons)
+    finally:  # save the episode even if the private database is damaged
+        client = clients.BY_NAME[session.host].title
+        summary = session_summary.summarize(client, log, Path(session.folder), screen, is_cut_off=is_cut_off)
+        # Without its transcript, a session's turns have no lasting ids, and none is known to be taken back.
+        turn_ids = None
+        if size and transcript.is_recognized and not transcript.is_reported:
+            turn_ids = list(dict.fromkeys(turn.id for turn in transcript.turns if turn.id and not turn.withheld))
+            await _erase_outdated_episode(config, session, transcript, turn_ids)
+        if summary is not None and not is_idle:
+            await _save_episode(config, session, log, summary, turn_ids)
     if entry is not None:
         save_tracking.record_save(home, session, transcript, log, size, is_idle=is_idle)
     try:

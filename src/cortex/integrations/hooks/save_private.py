@@ -11,7 +11,7 @@ from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.client.client import Client
 from cortex.db.connect import Tx
-from cortex.errors import CortexError
+from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.ingest.notes import folders, saving
 from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.integrations import clients
@@ -23,7 +23,6 @@ from cortex.integrations.hooks.save_queue import (
     QueuedSession,
 )
 from cortex.memory.erasure import forgotten_quotes
-from cortex.memory.facts import lookup
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
@@ -32,28 +31,42 @@ from cortex.memory.projects import private_record
 from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.statements.identity import are_identical
 from cortex.ops.context import Context
-from cortex.ops.facts.retract_many import FactsRetracted
 from cortex.ops.facts.write import NewFact
 from cortex.ops.operation import Instant
 from cortex.ops.private import capturing, moving
-from cortex.sessions import session_summary, undone
+from cortex.sessions import keeping, rewinds, session_summary
+from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_summary import Lesson
 from cortex.sessions.transcripts import rules
-from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings
 
 
-async def save_lessons(config: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
+async def save_session_facts(
+    config: Settings, session: QueuedSession, transcript: OpenedSession, lessons: list[Lesson]
+) -> None:
+    """Store a session's new lessons, link its facts to their turns, and hide those of rewound turns."""
+    if not (lessons or private_record.has_content(config.private_db)):
+        return
+    async with _open(config) as ctx:
+        lessons = await ctx.database.read(partial(_keep_stored_wordings, project=ctx.caller.project, lessons=lessons))
+        try:
+            if lessons:
+                await _save_lessons(ctx, config, session, lessons)
+        except (Invalid, TooLarge) as error:  # a retry would be rejected too
+            error_log.write_line(config.home, f"a lesson was not stored: {error.message}")
+        lesson_ids = await ctx.database.read(partial(_list_lesson_ids, project=ctx.caller.project, lessons=lessons))
+        await keeping.follow_rewinds(ctx, rewinds.outline_session(transcript, session.host), lesson_ids)
+
+
+async def _save_lessons(ctx: Context, config: Settings, session: QueuedSession, lessons: list[Lesson]) -> None:
     """Store the new lessons, up to the session's limit."""
     with sessions.open_session_state(config.home, session.session) as state:
         limit = session_summary.SESSION_LESSONS_MAX - state.lessons
-    async with _open(config) as ctx:
-        lessons = await ctx.database.read(partial(_keep_stored_wordings, project=ctx.caller.project, lessons=lessons))
-        facts = [_build_lesson_fact(session, lesson) for lesson in lessons]
-        unused = await ctx.database.read(partial(_list_unused_ids, project=ctx.caller.project, lessons=lessons))
-        stored = await capturing.store_lessons(ctx, facts, limit)
-        new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
-        activity.record_capture(config, session.host, session.session, ctx.caller.project, new)
+    facts = [_build_lesson_fact(session, lesson) for lesson in lessons]
+    unused = await ctx.database.read(partial(_list_unused_ids, project=ctx.caller.project, lessons=lessons))
+    stored = await capturing.store_lessons(ctx, facts, limit)
+    new = await ctx.database.read(lambda tx: [one for one in unused if captured.is_used(tx, one)])
+    activity.record_capture(config, session.host, session.session, ctx.caller.project, new)
     with sessions.open_session_state(config.home, session.session) as state:
         state.lessons += stored
 
@@ -78,9 +91,12 @@ def _keep_stored_wordings(tx: Tx, project: str, lessons: list[Lesson]) -> list[L
     return kept
 
 
+def _list_lesson_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
+    return [captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons]
+
+
 def _list_unused_ids(tx: Tx, project: str, lessons: list[Lesson]) -> list[str]:
-    lesson_ids = (captured.choose_lesson_id(tx, project, lesson.text) for lesson in lessons)
-    return [fact_id for fact_id in lesson_ids if not captured.is_used(tx, fact_id)]
+    return [fact_id for fact_id in _list_lesson_ids(tx, project, lessons) if not captured.is_used(tx, fact_id)]
 
 
 async def place_episodes(config: Settings) -> None:
@@ -99,25 +115,6 @@ async def place_episodes(config: Settings) -> None:
         private_record.update_record(config, has_database=has_database, keeps_episodes=False)
 
 
-async def retract_undone(config: Settings, session_id: str, session: ParsedSession) -> None:
-    """Take back what undone turns stated. A restated rule gets its former date, and a pinned or changed fact stays."""
-    if not (session.rewound_turns and private_record.has_content(config.private_db)):
-        return
-    texts = undone.UndoneTexts(session_id, session)
-    retracted = []
-    async with _open(config) as ctx:
-        for fact_id, is_unchanged in await ctx.database.read(partial(captured.list_captures, session_key=texts.key)):
-            history = await ctx.database.read(partial(lookup.read_history, fact_id=fact_id))
-            fact = history[-1]
-            kept = texts.find_surviving(history) if fact.revision > 1 else None
-            if kept is not None and kept.stated_at < fact.stated_at:
-                await capturing.repeat_rule(ctx, fact, kept.stated_at, kept.meta)
-            elif kept is None and is_unchanged and texts.include(fact):
-                retracted.append(fact.id)
-        if retracted:
-            await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=tuple(retracted)))
-
-
 def _name_origin(session_id: str) -> dict[str, Any] | None:
     return {captured.STATED_IN_KEY: kept_sessions.make_session_key(session_id)} if session_id else None
 
@@ -133,10 +130,8 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
     )
     async with _open(config) as ctx:
         await capturing.store_once(ctx, rule.id, fact)
-        history = await ctx.database.read(partial(lookup.read_history, fact_id=rule.id))
-        is_restated = all(old.stated_at < rule.at for old in history)  # false if this entry is already saved
-        if is_restated and await ctx.database.read(partial(captured.is_in_force, fact_id=rule.id, text=rule.text)):
-            await capturing.repeat_rule(ctx, history[-1], rule.at, fact.meta)
+        if await ctx.database.read(partial(captured.is_in_force, fact_id=rule.id, text=rule.text)):
+            await capturing.record_statement(ctx, rule.id, rule.at, fact.meta)
         candidate_id = await ctx.database.read(lambda tx: _choose_candidate_id(tx, ctx.caller.project, rule.text))
         # Erase the candidate instead of retracting it, so that forgetting the rule leaves no copy.
         if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=candidate_id)):
@@ -149,7 +144,7 @@ async def save_rule(config: Settings, rule: QueuedRule) -> None:
 
 
 async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
-    """Store a candidate as an already expired fact. Skip it if it was stored before or is now a rule of the project."""
+    """Store a candidate as an already expired fact. Skip it if it was decided before or is a rule of the project."""
     fact = NewFact(
         content=candidate.text,
         type=candidate.type,
@@ -171,6 +166,8 @@ async def save_candidate(config: Settings, candidate: QueuedCandidate) -> None:
 
         if (fact_id := await ctx.database.read(choose_id)) is not None:
             await capturing.store_once(ctx, fact_id, fact)
+            if await ctx.database.read(partial(captured.is_waiting_candidate, fact_id=fact_id)):
+                await capturing.record_statement(ctx, fact_id, candidate.at, fact.meta)
 
 
 def _choose_candidate_id(tx: Tx, project: str, text: str) -> str:

@@ -10,9 +10,9 @@ from cortex.base.system import invocation
 from cortex.base.system.files import measure_file
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, save_queue, sessions
-from cortex.integrations.hooks.events import DELETES_UNDONE_TURNS, Event
+from cortex.integrations.hooks.events import Event
 from cortex.memory.sessions import recent_sessions
-from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.memory.sessions.recent_sessions import DELETES_UNDONE_TURNS, RecentSession
 from cortex.sessions.transcripts import cues
 from cortex.settings import unkept
 from cortex.settings.project_detection import find_worktree, read_branch

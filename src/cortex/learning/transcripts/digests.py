@@ -1,8 +1,10 @@
 """The digests of a project's agent sessions: what the user typed, and the start of each answer."""
 
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Collection, Container, Mapping, Sequence
 from itertools import islice
 from pathlib import Path
+
+from msgspec import structs
 
 from cortex.base import times
 from cortex.base.sensitive.secret_text import SessionSecrets
@@ -15,6 +17,7 @@ from cortex.learning.transcripts.user_turns import TurnDigester, read_session, r
 from cortex.memory.activity.keeping import is_recording
 from cortex.memory.activity.record import ActivityRecord
 from cortex.sessions.opening import OpenedSession
+from cortex.sessions.rewinds import outline_session
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings
@@ -48,7 +51,7 @@ def read_digests(
     since = times.to_stored(since)
     search, files, notes = find_transcripts(settings, folder, since, clients)
     digests = _read_files(settings, search, files, since, skip, dict(secrets or {}))
-    return Digests(sessions=digests.sessions, problems=search.problems + digests.problems, notes=notes + digests.notes)
+    return structs.replace(digests, problems=search.problems + digests.problems, notes=notes + digests.notes)
 
 
 def find_transcripts(
@@ -91,10 +94,10 @@ def _read_files(
     seen: set[str] = set()
     latest = times.add_seconds(times.now(), seconds=_CLOCK_SKEW_SECONDS)
 
-    def is_wanted(turn_id: str, at: str) -> bool:
+    def is_wanted(turn_ids: Sequence[str], at: str) -> bool:
         if at > latest and _FUTURE_NOTE not in digests.notes:
             digests.notes.append(_FUTURE_NOTE)
-        return since <= at <= latest and turn_id not in seen and turn_id not in skip
+        return since <= at <= latest and not any(one in seen or one in skip for one in turn_ids)
 
     pastes = _read_pastes(search, files, digests)
     for file in files:
@@ -108,6 +111,7 @@ def _read_files(
         except (*READ_ERRORS, CortexError) as error:
             digests.problems.append(describe_failure(file.path, error))
             continue
+        digests.outlines.append(outline_session(session, file.client))
         secrets |= digester.screen.secrets.kinds
         folders.setdefault(session.id, set()).add(search.project.find_settings_folder(file.folder))
         providers.setdefault(session.id, set()).update(session.providers)

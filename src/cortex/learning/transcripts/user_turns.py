@@ -72,7 +72,7 @@ def reduce_step(step: TurnStep) -> TurnStep | None:
 
 
 class TurnDigester:
-    """The state of digesting one session. `is_wanted` takes a turn's id and time."""
+    """The state of digesting one session. `is_wanted` takes a turn's ids and its time."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class TurnDigester:
         file: TranscriptFile,
         search: TranscriptSearch,
         pastes: Sequence[tuple[int, str]],
-        is_wanted: Callable[[str, str], bool],
+        is_wanted: Callable[[Sequence[str], str], bool],
         secrets: Mapping[str, str],
     ) -> None:
         self.screen = SessionScreen(known_secrets=secrets)
@@ -143,9 +143,9 @@ class TurnDigester:
             at = times.to_stored(prompt.time or self._file.began)
         except Invalid:
             raise ValueError("a prompt has no valid time") from None
-        turn_id = hashlib.sha256(f"{self._file.client} {prompt.key}".encode()).hexdigest()[:16]
+        former_id = hashlib.sha256(f"{self._file.client} {prompt.key}".encode()).hexdigest()[:16]
         runs_learn = any(isinstance(step, ToolCall) for step in turn.steps)
-        if turn_id in self._ids or not self._is_wanted(turn_id, at) or runs_learn:
+        if not turn.id or turn.id in self._ids or not self._is_wanted((turn.id, former_id), at) or runs_learn:
             return None
         if prompt.folder and self._search.project.has_moved(self._file.folder, Path(prompt.folder), self._written):
             return None
@@ -154,7 +154,8 @@ class TurnDigester:
             return None
         text, typed = shorten_prompt(parts)
         prose = extract_prose(remove_sensitive(self.screen.read_prompt(answer, REMOVED)))
-        return UserTurn(id=turn_id, at=at, prompt=text, typed=typed, answer=shorten_answer(" ".join(prose.split())))
+        answer = shorten_answer(" ".join(prose.split()))
+        return UserTurn(id=turn.id, former_id=former_id, at=at, prompt=text, typed=typed, answer=answer)
 
     def _split(self, prompt: Prompt, at: str) -> list[PromptPart]:
         own_words = prompt.own_words if prompt.is_reply or prompt.is_handover else prompt.text

@@ -24,6 +24,7 @@ from cortex.memory.changes import derived_data
 from cortex.memory.changes.derived_data import EMBED_PASSAGES, EXTRACT
 from cortex.memory.facts import change_versions
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.gate.states import IS_NOT_REWOUND
 from cortex.memory.graph import tables
 from cortex.memory.search import passages
 from cortex.memory.sessions import kept_sessions, session_turns
@@ -119,7 +120,7 @@ def count_missed(tx: Tx) -> int:
     """Count the revisions that have no vectors and are not queued. This is 0 unless the database was altered."""
     return query_integer(
         tx,
-        f"SELECT count(*) FROM revision AS r WHERE {IS_NO_TURN} AND NOT EXISTS"
+        f"SELECT count(*) FROM revision AS r WHERE {IS_NO_TURN} AND {IS_NOT_REWOUND} AND NOT EXISTS"
         " (SELECT 1 FROM vector AS v WHERE v.revision_id = r.id AND v.kind = ?1)"
         " AND NOT EXISTS (SELECT 1 FROM pending AS p WHERE p.task = ?1 AND p.revision_id = r.id)",
         (EMBED_PASSAGES,),
@@ -240,6 +241,8 @@ _RANDOM_START_RATE = 0.75
 
 
 def _make_task(tx: Tx, row_id: int, content: str, rev: str) -> EmbedTask:
+    if query_value(tx, f"SELECT NOT {IS_NOT_REWOUND} FROM revision AS r WHERE r.id = ?", (row_id,)):
+        return EmbedTask(row_id, (), rev)  # it is queued again if it returns
     parts = _split_session(tx, row_id, content) if session_turns.has_turns(content) else _split_text(content)
     return EmbedTask(row_id, tuple(parts), rev)
 

@@ -52,6 +52,11 @@ def index_revisions_after(tx: Tx, last_id: int) -> None:
         dialogue_windows.add_turn(tx, row_id)
 
 
+def queue_unembedded(tx: Tx, fact_id: str) -> None:
+    lacks_vectors = "NOT EXISTS (SELECT 1 FROM vector WHERE revision_id = r.id AND kind = ?1)"
+    tx.execute(f"{_QUEUE} fact_id = ?2 AND {lacks_vectors}", (EMBED_PASSAGES, fact_id))
+
+
 def store_extracted(tx: Tx, row_ids: Sequence[int], extracted: Sequence[tables.RevisionEntities]) -> None:
     tables.store(tx, extracted)
     # A revision is skipped if it already has entities. A rebuild may have removed them since that check.

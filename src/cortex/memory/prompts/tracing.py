@@ -11,7 +11,8 @@ from cortex.memory.admission import proposals
 from cortex.memory.facts import lookup
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import build_system_filters
-from cortex.memory.gate.gated import label_pattern, read_visible
+from cortex.memory.gate.gated import label_pattern, read_history, read_visible
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.states import WITHHELD
 from cortex.memory.gate.time_view import TimeView
@@ -110,7 +111,7 @@ class FactTracer:
         return None
 
     def _explain_end(self, tx: Tx, fact: Fact) -> CorrectionReason | None:
-        if fact.retired_at is not None:
+        if fact.retired_at is not None or not read_history(tx, SYSTEM_READER, fact.id):  # the gate hides a rewound fact
             return "retracted"
         if fact.valid_from > self._now:
             return None

@@ -13,8 +13,8 @@ from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
+from cortex.memory.sessions import turns
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
-from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.state_records import Table
 from cortex.memory.statements.identity import are_identical, identify_statement
 
@@ -37,6 +37,9 @@ IS_CANDIDATE = (
     f"""(r.valid_until IS NOT NULL AND instr(r.tags, '"{CANDIDATE_TAG}"') > 0"""
     " AND unixepoch(r.valid_until) - unixepoch(r.valid_from) <= 1)"
 )
+
+# A condition for a scan of all revisions. It reads the types from an index, and so never touches a turn's long row.
+SKIPS_TURNS = f"r.id IN (SELECT id FROM revision WHERE type <> '{turns.TYPE}')"
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CURRENT_TEXT = (
@@ -78,7 +81,7 @@ def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
 def list_captures(tx: Tx, session_key: str) -> list[str]:
     """Return the ids of the lessons, rules and candidates that a session has stated."""
     rows: Any = tx.execute(
-        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {IS_NO_TURN} AND instr(r.meta, ?1)"
+        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {SKIPS_TURNS} AND instr(r.meta, ?1)"
         f" AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
         (session_key,),
     )

@@ -7,18 +7,14 @@ from msgspec import Struct
 
 from cortex.base import times
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.ledger.mark_entries import REPEATED, REWOUND, SOURCE_TURN
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import REPEATED, REWOUND, SOURCE_TURN, is_of_kind_sql
 from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import states
 from cortex.memory.model import Fact
 from cortex.memory.sessions import turn_links
 from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.versions import histories, replacements
-
-_HIDDEN = (
-    f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE r.fact_id IN ({marks.select_marked_sql(REWOUND)})"
-    f" AND NOT {states.IS_NOT_REWOUND}"
-)
 
 
 class MarkChange(Struct, frozen=True):
@@ -30,22 +26,18 @@ class MarkChange(Struct, frozen=True):
     value: int
 
 
-def list_hidden(tx: Tx) -> set[str]:
-    """Return the ids of the hidden facts, for code that reads without the gate. Some turns are among them."""
-    rows: Any = tx.execute(_HIDDEN)
-    return {fact_id for (fact_id,) in rows}
-
-
 def plan_changes(tx: Tx, project: str, rewound: Mapping[str, bool], pending: Sequence[TurnLink]) -> list[MarkChange]:
     """Return the changes that follow from these turns being rewound or not. `pending` links are written with them."""
     marked = {turn_id for turn_id in rewound if marks.read_stored(tx, REWOUND, turn_id)}
-    changes = [
-        MarkChange(REWOUND, turn_id, project, int(is_rewound))
-        for turn_id, is_rewound in rewound.items()
-        if is_rewound != (turn_id in marked)
-    ]
+    changes = []
+    for turn_id, is_rewound in rewound.items():
+        if is_rewound != (turn_id in marked):
+            # A mark invalidates the cached results of its project, and a kept turn may be in another one.
+            name = query_value(tx, lookup.PROJECT_OF_FACT, (turn_id,)) or project
+            changes.append(MarkChange(REWOUND, turn_id, str(name), int(is_rewound)))
     affected = [turn_id for turn_id, is_rewound in rewound.items() if is_rewound or turn_id in marked]
-    for fact_id in turn_links.list_derived(tx, affected, pending):
+    relinked = [link.fact_id for link in pending if marks.read_stored(tx, REWOUND, link.fact_id)]
+    for fact_id in dict.fromkeys([*turn_links.list_derived(tx, affected, pending), *relinked]):
         if history := lookup.read_history(tx, fact_id):
             changes += _plan_fact(tx, history, rewound, [link for link in pending if link.fact_id == fact_id])
     return changes
@@ -70,11 +62,25 @@ def _plan_fact(
     surviving = list(filter(is_surviving, statements))
     value = 0
     if not surviving and are_rewound([*sources, *added]) and not _is_endorsed(tx, fact):
-        value = query_integer(tx, f"SELECT {states.CHANGE_COUNT.format(id='?1')}", (fact.id,)) + len(added)
+        value = _count_changes(tx, fact.id) + len(added)
     if value != marks.read_stored(tx, REWOUND, fact.id):
         yield MarkChange(REWOUND, fact.id, fact.project, value)
     if len(statements) > 1 and surviving and max(fact.valid_from, *surviving) != fact.stated_at:
         yield MarkChange(REPEATED, fact.id, fact.project, times.to_micros(max(surviving)))
+
+
+def carry_marks(tx: Tx, log: LogAppender, replaced: Tx) -> None:
+    """Hide in a restored backup what the replaced database hid, and show what had returned there."""
+    rows: Any = replaced.execute(f"SELECT m.digest, m.project FROM transactions AS m WHERE {is_of_kind_sql(REWOUND)}")
+    for one, project in {marks.read_fact_id(digest): project for digest, project in rows}.items():
+        is_hidden = marks.read_stored(replaced, REWOUND, one) >= _count_changes(replaced, one)
+        value = _count_changes(tx, one) if is_hidden else 0
+        if value != marks.read_stored(tx, REWOUND, one):
+            marks.write_mark(tx, log, REWOUND, one, project, value)
+
+
+def _count_changes(tx: Tx, fact_id: str) -> int:
+    return query_integer(tx, f"SELECT max(1, {states.CHANGE_COUNT.format(id='?1')})", (fact_id,))
 
 
 def _is_endorsed(tx: Tx, fact: Fact) -> bool:

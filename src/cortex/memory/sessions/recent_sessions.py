@@ -21,6 +21,8 @@ RECENT_SECONDS = 7 * 86_400
 RECENT_SESSIONS_MAX = 200
 # A project keeps this many finished sessions, and as many unfinished ones. Idle ones count separately.
 RECENT_GROUP_SESSIONS_MAX = 20
+# These clients delete the turns that a rewind undoes from the transcript.
+DELETES_UNDONE_TURNS = ("copilot",)
 
 # The last event that the hooks saw: a prompt, the end of its turn, or the end of the session during a turn.
 type SessionPhase = Literal["prompted", "answered", "ended"]

@@ -23,7 +23,7 @@ from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.versions import histories
 
 _LEARNED = (
-    f"SELECT r.fact_id, r.valid_from FROM revision AS r WHERE {turns.IS_NO_TURN} AND r.number = 1"
+    f"SELECT r.fact_id, r.valid_from FROM revision AS r WHERE {captured.SKIPS_TURNS} AND r.number = 1"
     f""" AND instr(r.meta, '"{QUOTE_KEY}"')"""
 )
 _REPEATS = "SELECT ts, digest FROM transactions WHERE subject = ? ORDER BY ts DESC"
@@ -78,6 +78,16 @@ def list_linked_turns(tx: Tx, session_id: str) -> list[str]:
     return histories.read_links(tx, SESSION_TURN, _identify_session(session_id))
 
 
+def list_kept_ids(tx: Tx, session: str) -> list[str]:
+    """Return the first id of each of a session's kept turns, in any project."""
+    rows: Any = tx.execute(
+        "SELECT r.meta ->> ? FROM project AS p CROSS JOIN revision AS r INDEXED BY revision_thread"
+        " ON r.project_id = p.id WHERE r.thread = ? AND r.type = ?",
+        (f'$."{turns.ORIGIN_KEY}"', turns.name_thread(session), turns.TYPE),
+    )
+    return [turn_id for (turn_id,) in rows]
+
+
 def list_session_facts(tx: Tx, session_id: str) -> list[str]:
     """Return the facts that came from a session, including those that match none of its turns."""
     captures = captured.list_captures(tx, kept_sessions.make_session_key(session_id))
@@ -98,11 +108,19 @@ def find_kept_links(tx: Tx, thread: Sequence[Fact]) -> list[TurnLink]:
 
 
 def find_links(
-    tx: Tx, session_id: str, sources: Sequence[SourceTurn], lesson_ids: Sequence[str] = ()
+    tx: Tx,
+    session_id: str,
+    sources: Sequence[SourceTurn],
+    lesson_ids: Sequence[str] = (),
+    *,
+    lacks_rewound: bool = False,
 ) -> list[TurnLink]:
-    """Return the missing links to a session's turns. `lesson_ids` may have been stored by another session first."""
+    """Return the missing links to a session's turns. `lesson_ids` may have been stored by another session first.
+
+    With `lacks_rewound`, the client deletes rewound turns. A rule whose turn is gone then gets a stand-in for it.
+    """
     key = kept_sessions.make_session_key(session_id)
-    matcher = _Matcher(sources)
+    matcher = _Matcher(sources, lacks_rewound=lacks_rewound)
     links = []
     for fact_id in dict.fromkeys([*captured.list_captures(tx, key), *lesson_ids]):
         history = lookup.read_history(tx, fact_id)
@@ -158,7 +176,8 @@ def _identify_statement(fact_id: str, stated_at: str) -> str:
 class _Matcher:
     """Finds the turns with a fact's words. Its methods yield a turn's id, and the statement that it made or ""."""
 
-    def __init__(self, sources: Sequence[SourceTurn]) -> None:
+    def __init__(self, sources: Sequence[SourceTurn], *, lacks_rewound: bool) -> None:
+        self._lacks_rewound = lacks_rewound
         self._sources = sources
         self._join_words = cache(lambda text: f" {' '.join(split_words(text))} ")
 
@@ -170,6 +189,8 @@ class _Matcher:
             stating = stating or [turn for turn in self._sources if turns.GAP in turn.prompt and _is_near(turn, at)]
             if stating:
                 yield min(stating, key=lambda turn: _measure_distance(turn, at)).id, at
+            elif self._lacks_rewound and at < self._sources[-1].at:
+                yield _identify_statement(rule.id, at), at
 
     def match_lesson(self, lesson: Fact, *, is_own: bool) -> Iterator[tuple[str, str]]:
         """A lesson is dated as its answer. A kept turn lacks the lessons of the agent's earlier remarks."""

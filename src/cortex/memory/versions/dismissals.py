@@ -16,6 +16,7 @@ from cortex.ledger.mark_entries import HELD_BACK, MOVED, SOURCE_ERASED
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.facts import change_order, file_parts, lookup
 from cortex.memory.facts.marks import was_marked
+from cortex.memory.gate.states import IS_NOT_REWOUND
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.projects import projects
@@ -38,7 +39,7 @@ _ERASED = (
 )
 _RETIRED = (
     f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {_IN_PROJECTS} AND r.retired_at > :since"
-    f" AND NOT {kept_sessions.IS_SAVED_SESSION}"
+    f" AND NOT {kept_sessions.IS_SAVED_SESSION} AND {IS_NOT_REWOUND}"
     f" AND NOT ifnull(({file_parts.build_is_import_sql('r.retired_log', 'r.retired_idx')}), 0)"
 )
 _RESOLVED = (

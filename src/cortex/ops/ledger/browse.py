@@ -15,6 +15,7 @@ from cortex.errors import NotFound
 from cortex.ledger import chain
 from cortex.ledger.mark_entries import ENTRY_KIND, PREFIX
 from cortex.memory.facts import lookup, marks
+from cortex.memory.gate.states import IS_NOT_REWOUND
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -167,7 +168,8 @@ _FACT = "SELECT p.name, f.erased_at FROM fact AS f JOIN project AS p ON p.id = f
 # The revision with the entry's digest, or else the latest one at its time.
 _REVISION = (
     "SELECT r.id FROM revision AS r LEFT JOIN transactions AS t ON t.log = r.log AND t.idx = r.idx"
-    " WHERE r.fact_id = ? ORDER BY t.digest IS ? DESC, r.recorded_at <= ? DESC, r.number DESC LIMIT 1"
+    f" WHERE r.fact_id = ? AND {IS_NOT_REWOUND}"
+    " ORDER BY t.digest IS ? DESC, r.recorded_at <= ? DESC, r.number DESC LIMIT 1"
 )
 
 

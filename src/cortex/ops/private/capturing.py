@@ -9,9 +9,10 @@ from msgspec import structs
 from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import REPEATED
-from cortex.memory.facts import marks
-from cortex.memory.model import Fact, StoredFact, WrittenFact
+from cortex.ledger.mark_entries import REPEATED, REWOUND
+from cortex.memory.changes import derived_data
+from cortex.memory.facts import lookup, marks
+from cortex.memory.model import StoredFact, WrittenFact
 from cortex.memory.sessions import captured, turn_links
 from cortex.memory.sessions.hidden_turns import MarkChange
 from cortex.memory.sessions.turn_links import TurnLink
@@ -59,8 +60,12 @@ class RuleRepeated(FactRevised, frozen=True, kw_only=True, tag="rule_repeated"):
         return fact
 
 
-async def repeat_rule(ctx: Context, rule: Fact, stated_at: str, origin: dict[str, Any] | None) -> None:
-    """Set a rule's last statement. Reusing the salt keeps its author and the decisions of the review."""
+async def record_statement(ctx: Context, fact_id: str, stated_at: str, origin: dict[str, Any] | None) -> None:
+    """Record that a rule or candidate was stated again. Reusing the salt keeps its author and its review."""
+    history = await ctx.database.read(partial(lookup.read_history, fact_id=fact_id))
+    if not history or stated_at <= max(await ctx.database.read(partial(turn_links.list_statements, history=history))):
+        return  # this statement, or a later one, is already recorded
+    rule = history[-1]
     meta = {**(rule.meta or {}), captured.STATED_IN_KEY: (origin or {}).get(captured.STATED_IN_KEY)}
     new = decide_revision(ctx, ReviseFact(id=rule.id, meta=meta), rule)
     new = structs.replace(new, salt=await ctx.database.read(partial(read_salt, fact=rule)))
@@ -81,6 +86,8 @@ class TurnsLinked(Command[None], frozen=True, kw_only=True, tag="turns_linked"):
         turn_links.write_links(tx, log, self.links)
         for change in self.changes:
             marks.write_mark(tx, log, change.mark, change.id, change.project, change.value)
+            if change.mark == REWOUND and not change.value:
+                derived_data.queue_unembedded(tx, change.id)
 
 
 async def link_turns(ctx: Context, links: Sequence[TurnLink], changes: Sequence[MarkChange] = ()) -> None:
