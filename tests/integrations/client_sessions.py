@@ -6,7 +6,7 @@ import json
 import subprocess
 import uuid
 from datetime import UTC, datetime
-from itertools import count
+from itertools import count, takewhile
 
 from agent_sessions import read_context
 
@@ -184,6 +184,13 @@ class ClaudeSession(ClientSession):
     def rewind(self, prompt):
         """Take back this prompt and all later ones. The file shows it only with the next line."""
         del self.chain[self.find_prompt(prompt) :]
+
+    def open_window(self):
+        """Return the same session in a second window. Each window continues from its own last line."""
+        window = copy.copy(self)
+        window.chain = list(self.chain)
+        window.start("resume")
+        return window
 
     def compact(self, variant="manual", prompt=None):
         """Compact by command or automatically, or summarize "from" or "up_to" a prompt."""
@@ -364,12 +371,50 @@ class CodexSession(ClientSession):
         fork.start("fork")
         return fork
 
+    def copy_turns(self, original):
+        """Write what `/import` does: every message of a Claude Code session, including the rewound ones."""
+        turn = None
+        numbers = count(1)
+        for line in map(json.loads, original.path.read_bytes().splitlines()):
+            content = line.get("message", {}).get("content", [])
+            text = content if isinstance(content, str) else "\n\n".join(map(describe_copied_block, content))
+            if line["type"] == "user" and isinstance(content, str):
+                turn = {"turn_id": f"external-import-turn-{next(numbers)}"}
+                turn["started_at"] = int(datetime.fromisoformat(line["timestamp"]).timestamp())
+                self.bases[text] = self.describe_history() if self.bases else None
+                self.write("event_msg", {"type": "task_started", **turn})
+                self.write("event_msg", {"type": "user_message", "message": text})
+                self.write_message("user", text)
+            elif text:
+                self.write("event_msg", {"type": "agent_message", "message": text})
+                self.write_message("assistant", text)
+        self.write("event_msg", {"type": "agent_message", "message": "<EXTERNAL SESSION IMPORTED>"})
+        self.write("event_msg", {"type": "task_complete", "last_agent_message": None, **turn})
+        imports = self.home.folder / ".codex/external_agent_session_imports.json"
+        records = json.loads(imports.read_bytes())["records"] if imports.exists() else []
+        records.append({"source_path": str(original.path), "imported_thread_id": self.id})
+        imports.write_text(json.dumps({"records": records}))
+
+
+def describe_copied_block(block):
+    return block.get("text") or f"[external_agent_tool_call]\n{json.dumps(block)}\n[/external_agent_tool_call]"
+
+
+def copy_to_codex(original):
+    """Import a session of Claude Code into Codex, and return the new session, resumed."""
+    session = CodexSession(original.home, original.folder)
+    session.copy_turns(original)
+    session.start("resume")
+    return session
+
 
 class GeminiSession(ClientSession):
     host = "gemini"
 
     def create_transcript(self):
         self.prompt_ids = {}
+        # The messages that the model gets, by their ids.
+        self.history = {}
         project = self.home.folder / ".gemini/tmp" / self.folder.name
         path = project / "chats" / f"session-{datetime.now(UTC):%Y-%m-%dT%H-%M}-{self.id[:8]}.jsonl"
         digest = hashlib.sha256(str(self.folder).encode()).hexdigest()
@@ -380,6 +425,7 @@ class GeminiSession(ClientSession):
     def write(self, kind, content, **fields):
         line = {"id": str(uuid.uuid4()), "timestamp": format_now(), "type": kind, "content": content} | fields
         append_line(self.path, line)
+        self.history[line["id"]] = line
         append_line(self.path, {"$set": {"lastUpdated": format_now()}})
         return line["id"]
 
@@ -418,7 +464,26 @@ class GeminiSession(ClientSession):
         self.write("error", LIMIT)
 
     def rewind(self, prompt):
+        """Take back this prompt and all later ones. After a compression, only the copied prompts can be chosen."""
         append_line(self.path, {"$rewindTo": self.prompt_ids[prompt]})
+        self.history = dict(takewhile(lambda entry: entry[0] != self.prompt_ids[prompt], self.history.items()))
+
+    def compact(self, copied=1, summary="<state_snapshot>The work went well.</state_snapshot>"):
+        """Write a summary, copy this many of the latest turns under new ids, and remove all earlier ids."""
+        earlier = list(self.history.values())
+        is_prompt = [line["type"] == "user" and "text" in line["content"][0] for line in earlier]
+        starts = [place for place in range(len(earlier)) if is_prompt[place]]
+        self.history = {}
+        append_line(self.path, {"$set": {"sessionId": self.id}})
+        if summary:
+            self.write("user", [{"text": summary}])
+            self.write("gemini", [{"text": "Got it. Thanks for the additional context!"}])
+        for line in earlier[starts[-copied:][0] :] if copied and starts else []:
+            parts = line["content"] if isinstance(line["content"], list) else [{"text": line["content"]}]
+            copy_id = self.write(line["type"], parts)
+            if line["type"] == "user" and "text" in parts[0]:
+                self.prompt_ids[parts[0]["text"]] = copy_id
+        append_line(self.path, {"$patch": {"removeIds": [line["id"] for line in earlier]}})
 
 
 SESSIONS = {session.host: session for session in (ClaudeSession, CodexSession, GeminiSession)}

@@ -1,16 +1,46 @@
 """The identity of a turn, which is the same in every copy of its transcript."""
 
+from contextlib import closing
+
+import apsw
+
 from cortex.base import ids, times
+from cortex.db.connect import connect_reader
+from cortex.db.sqlite_errors import translate
 from cortex.errors import Invalid
 from cortex.importers import private_text
-from cortex.sessions.transcripts.model import Prompt
+from cortex.memory.projects import private_record
+from cortex.memory.sessions import captured
+from cortex.sessions.transcripts.model import ParsedSession, Prompt
+from cortex.settings import Settings
 
 _SUMMARY = "This session is being continued from a previous conversation"
 
 
 def identify_turn(prompt: Prompt) -> str:
     """Return the id of a prompt's turn. Forgotten turns keep their ids, so this must never change."""
-    return ids.uuid8(f"turn\n{prompt.key or read_time(prompt.time)}")
+    return _identify_key(prompt.key or read_time(prompt.time))
+
+
+def adopt_stored_keys(settings: Settings, session: ParsedSession) -> None:
+    """Give each prompt the key of its latest copy under which it was stored or forgotten. Raises a CortexError.
+
+    Cortex 0.4.0 took a copy for a new turn, and erased the original.
+    """
+    prompts = [turn.prompt for turn in session.turns if turn.prompt and turn.prompt.copy_keys]
+    if not (prompts and private_record.has_content(settings.private_db)):
+        return
+    try:
+        with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            for prompt in prompts:
+                used = (key for key in reversed(prompt.copy_keys) if captured.is_used(tx, _identify_key(key)))
+                prompt.key = next(used, prompt.key)
+    except apsw.Error as error:
+        raise translate(error, str(settings.private_db)) from error
+
+
+def _identify_key(key: str) -> str:
+    return ids.uuid8(f"turn\n{key}")
 
 
 def begins_turn(prompt: Prompt) -> bool:

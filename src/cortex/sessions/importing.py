@@ -21,6 +21,7 @@ from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session
 from cortex.sessions.transcripts import files, lines
 from cortex.sessions.transcripts.model import (
+    REMOVED,
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -30,13 +31,14 @@ from cortex.sessions.transcripts.model import (
     TurnStep,
     iter_steps,
 )
-from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
+from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.settings import Settings
 
 _ADDED_PROMPT = "# AGENTS.md instructions for "
 _ASIDE = "a subagent's message, or text that the client added"
 _SECRET = "a secret, which is replaced by a marker"  # noqa: S105  # nosec B105
 _LACKS_HISTORY = "the session's earlier file is missing, so the answer may quote unknown private text"
+_UNREAD_PROMPT = "a prompt could not be read, so they may quote unknown private text"
 _WITHHELD = {"forgotten": "the turn was forgotten", "paused": "the memory was paused during this turn"}
 _TURNED_OFF = "the setting `hooks` is off for this session"
 
@@ -65,6 +67,8 @@ def read(path: Path, name: str, options: ReadOptions, config: Settings | None) -
     dates = DateReader(options, zone=UTC)
     yield from _read_threads(session, name, dates)
     yield from others
+    if session.has_unread_prompt:
+        yield Skip("the later answers", _UNREAD_PROMPT)
     yield from codex_history.read_prompts(history, name, dates)
     yield from dates.list_notices()
 
@@ -73,10 +77,12 @@ def _read_records(
     reader: LineSink, path: Path, options: ReadOptions, history: list[tuple[str, Line]]
 ) -> Iterator[Entry]:
     """Pass a file to the reader, however it was saved. Yield an entry for each record that has no message."""
-    is_damaged = False
+    raw_records = lines.read_records(path) if path.suffix == ".jsonl" else iter(())
     for record in json_records.read_values(path, options.encoding, ("messages", "items")):
         if isinstance(record, Skip):
-            is_damaged |= record.loss
+            faults = (raw for raw in raw_records if f"line {raw.number}" == record.where)
+            if record.loss and (fault := next(faults, None)):  # an answer may quote its private text
+                reader.note_fault(fault)
             yield record
         elif not isinstance(record.value, dict):
             yield Skip(record.where, "not a JSON object")
@@ -84,10 +90,6 @@ def _read_records(
             history.append((record.where, record.value))
         else:
             yield from _describe_steps(record.where, reader.add_line(record.value, record.where))
-    if is_damaged and path.suffix == ".jsonl":  # an answer may quote the private text of a damaged line
-        for damaged in lines.read_records(path):
-            if damaged.line is None:
-                reader.note_fault(damaged)
 
 
 def _describe_steps(where: str, steps: list[TurnStep]) -> Iterator[Entry]:

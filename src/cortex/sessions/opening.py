@@ -1,6 +1,7 @@
 """Opens an agent session without the text that must stay out of the memory. No other module reads whole sessions."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -14,8 +15,9 @@ from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions import identity
 from cortex.sessions.transcripts import files
 from cortex.sessions.transcripts.clients.adapter import ListFolder
-from cortex.sessions.transcripts.lines import LineRecord
+from cortex.sessions.transcripts.lines import READ_ERRORS, LineRecord
 from cortex.sessions.transcripts.model import (
+    REMOVED,
     AgentAnswer,
     ClientNotice,
     ParsedSession,
@@ -26,7 +28,7 @@ from cortex.sessions.transcripts.model import (
     parse_seconds,
 )
 from cortex.sessions.transcripts.reading import SessionReader, StepFilter
-from cortex.sessions.transcripts.screen import REMOVED, SessionScreen
+from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.sessions.withdrawn import Withdrawn, load_withdrawn
 from cortex.settings import Settings, off_switch, unkept
 from cortex.settings.unkept import Period
@@ -116,6 +118,7 @@ def open_session(
     if reported is not None:
         _add_reported(parsed, reported)
     parsed.lacks_history |= _lacks_sensitive_prompts(settings, parsed)
+    identity.adopt_stored_keys(settings, parsed)
     _identify_turns(parsed)
     turn_ids = list(dict.fromkeys(turn.id for turn in parsed.turns if turn.id))
     taken_back = load_withdrawn(settings, session_ids, project, turn_ids)
@@ -137,9 +140,23 @@ def open_session(
 def open_recent(settings: Settings, entry: RecentSession) -> OpenedSession:
     """Open the work of a listed session. Raises OSError."""
     try:
-        return open_session(settings, Path(entry.transcript), project=entry.project, session_id=entry.session)
+        session = open_session(settings, Path(entry.transcript), project=entry.project, session_id=entry.session)
     except (ValueError, RecursionError, CortexError) as error:
         raise OSError(f"cannot read {entry.transcript}: {error}") from None
+    if session.copied_from and not session.is_off:
+        with suppress(*READ_ERRORS, CortexError):
+            session.turns[:0] = _open_originals(settings, session, entry.project)
+    return session
+
+
+def _open_originals(settings: Settings, session: OpenedSession, project: str) -> list[TranscriptTurn]:
+    """Return the turns that a session has copied from another client, with the exclusions of their own session."""
+    original = open_session(settings, Path(session.copied_from), project=project)
+    if original.screen.is_blind:
+        return []
+    # The copies have their times in whole seconds.
+    turns = (turn for turn in original.turns if not turn.withheld and int(_read_start(turn)) <= session.copied_until)
+    return [structs.replace(turn, inherited_from=original.id) for turn in turns]
 
 
 def _add_reported(session: ParsedSession, reported: ReportedTurn) -> None:
@@ -148,7 +165,7 @@ def _add_reported(session: ParsedSession, reported: ReportedTurn) -> None:
     if reported.prompt and not any(isinstance(step, Prompt) for step in steps):
         session.turns.append(TranscriptTurn(prompt=Prompt(text=reported.prompt, time=reported.at), steps=[]))
         session.is_reported = True
-    answer = reported.answer.strip()
+    answer = "" if session.has_unread_prompt else reported.answer.strip()
     if answer and not any(isinstance(step, AgentAnswer) and step.text.strip() == answer for step in steps):
         if not session.turns:
             session.turns.append(TranscriptTurn(prompt=None, steps=[]))

@@ -8,13 +8,13 @@ from cortex.memory.sessions import turns
 from cortex.memory.sessions.turns import TurnText
 from cortex.sessions import identity
 from cortex.sessions.opening import OpenedSession
-from cortex.sessions.transcripts.model import AgentAnswer, Prompt, TranscriptTurn
+from cortex.sessions.transcripts.model import REMOVED, AgentAnswer, Prompt, TranscriptTurn
 from cortex.sessions.transcripts.screen import SessionScreen
 
 # Secrets are removed before a text is cut, because a part of one is not detected. This bounds that work.
 _SCREENED_CHARS_MAX = 64 << 10
-# Claude Code writes this answer itself.
-_NO_RESPONSE = "No response requested."
+# Claude Code writes the first of these itself.
+_NO_ANSWERS = ("No response requested.", REMOVED)
 
 
 class SpokenTurn(Struct, kw_only=True):
@@ -47,7 +47,7 @@ def list_turns(session: OpenedSession, *, attended: str) -> list[SpokenTurn]:
 
 def _add_answer(spoken: SpokenTurn, turn: TranscriptTurn) -> None:
     """Take a turn's last message. If a notice of the client woke the agent again, the longer answer counts."""
-    answers = [step for step in turn.steps if isinstance(step, AgentAnswer) and step.text.strip() != _NO_RESPONSE]
+    answers = [step for step in turn.steps if isinstance(step, AgentAnswer) and step.text.strip() not in _NO_ANSWERS]
     if answers and len(answers[-1].text) > len(spoken.answer):
         spoken.answer = answers[-1].text.strip()
         spoken.answered_at = identity.read_time(answers[-1].time) or spoken.at

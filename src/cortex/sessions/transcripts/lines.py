@@ -8,6 +8,7 @@ from typing import IO, cast
 
 import msgspec
 
+from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.base.system.files import BOM
 from cortex.importers.json_fields import Line
@@ -21,6 +22,11 @@ TRANSCRIPT_RECORD_BYTES_MAX = 2 << 20
 READ_ERRORS = (OSError, ValueError, RecursionError)
 
 _DECODER = msgspec.json.Decoder(Line)
+# The start of a prompt in any client's format. The results of tools are also in the user's name.
+_PROMPT = compile_lazily(
+    r'"(?:type|role)": ?"(?:user|user[._]message|UserMessage|queued_command)"'
+    r'(?!(?:(?!"parentUuid").){0,2000}"(?:tool_result|tool_use_id|functionResponse)")'
+)
 
 
 class LineRecord(msgspec.Struct):
@@ -30,6 +36,7 @@ class LineRecord(msgspec.Struct):
     number: int
     line: Line | None = None
     damaged_text: str = ""
+    may_be_prompt: bool = False
 
 
 def read_records(path: Path, whole_line_bytes: int = CHUNK_BYTES) -> Iterator[LineRecord]:
@@ -97,14 +104,20 @@ def _read_json_lines(file: IO[bytes], whole_line_bytes: int) -> Iterator[LineRec
         if is_long:
             data = _finish_line(data, file)
         if is_long and len(data) > TRANSCRIPT_RECORD_BYTES_MAX:
-            yield LineRecord(offset, number)
+            yield LineRecord(offset, number, may_be_prompt=_may_be_prompt(data))
         elif lines := _decode(data):
             for line in lines:
                 yield LineRecord(offset, number, line)
         elif data.strip() and (data.endswith(b"\n") or not data.startswith(b"{")):
             # The client may still be writing the last line, which is then not damaged.
-            yield LineRecord(offset, number, damaged_text=data[:CHUNK_BYTES].decode(errors="replace"))
+            text = data[:CHUNK_BYTES].decode(errors="replace")
+            yield LineRecord(offset, number, damaged_text=text, may_be_prompt=_may_be_prompt(data))
         offset = file.tell() if is_long else offset + len(data)
+
+
+def _may_be_prompt(data: bytes) -> bool:
+    """Judge a line that cannot be decoded. After a power failure, null bytes may stand for whole lines."""
+    return b"\0" in data or _PROMPT().search(data.decode(errors="replace")) is not None
 
 
 def _finish_line(start: bytes, file: IO[bytes]) -> bytes:

@@ -13,11 +13,15 @@ type Sender = Literal["person", "script", "client"]
 # Why a turn stays out of the memory. Only "rewound" is a guess.
 type Reason = Literal["", "off", "forgotten", "paused", "rewound"]
 
+REMOVED = "[…]"
+
 
 class Branch(Struct):
     """The steps that a rewind takes back together. Only a later line shows whether it does."""
 
     is_undone: bool = False
+    # Two windows mix their lines in one file. Sorting by this number puts each step back into its turn.
+    place: int = 0
 
 
 class TurnStep(Struct, kw_only=True):
@@ -35,6 +39,8 @@ class Prompt(TurnStep, kw_only=True):
     sender: Sender = "person"
     # The same in every copy of the prompt. `learn` derives its turn ids from it, so it must never change.
     key: str = ""
+    # The keys under which the client wrote it again, oldest first.
+    copy_keys: tuple[str, ...] = ()
     folder: str = ""
     # True for an answer in a dialog, or for the reason to reject a tool call.
     is_reply: bool = False
@@ -133,7 +139,12 @@ class ParsedSession(Struct, kw_only=True):
     lacks_history: bool = False
     # True if the agent got a summary of a conversation that the session's files may not have.
     has_foreign_context: bool = False
-    # True if a prompt continues from a line that was not read.
+    # True if a prompt could not be read. The reader then removes all that the agent wrote after it.
+    has_unread_prompt: bool = False
+    # If it begins with copies of another client's turns, the original transcript and the start of the last copy.
+    copied_from: str = ""
+    copied_until: float = 0
+    # True if a prompt continues from a line that was not read, or from another branch than the latest.
     has_gap: bool = False
     # True if its only prompt is from a hook's event.
     is_reported: bool = False

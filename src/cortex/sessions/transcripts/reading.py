@@ -4,21 +4,29 @@ Its text is raw. Only `sessions.opening` and `endings` may import it.
 """
 
 from collections.abc import Callable
+from contextlib import suppress
+from operator import itemgetter
 from pathlib import Path
+
+from msgspec import structs
 
 from cortex.importers.json_fields import Line, get_text
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, SessionPart
-from cortex.sessions.transcripts.files import list_folder
+from cortex.sessions.transcripts.files import list_folder, locate_transcript
 from cortex.sessions.transcripts.model import (
+    REMOVED,
     AgentAnswer,
     Branch,
     ClientNotice,
     ParsedSession,
     Prompt,
+    ToolCall,
+    ToolResult,
     TranscriptTurn,
     TurnStep,
+    WrittenFiles,
 )
 
 # A session that the user closed at once has fewer lines. A longer file without a prompt has an unknown format.
@@ -51,6 +59,8 @@ class SessionReader:
         self._max_chars = max_chars
         self._adapters = [adapter(self.session) for adapter in ADAPTERS.values()]
         self._steps: list[tuple[TurnStep, SessionPart]] = []
+        # The number of steps before the first line that may be a prompt and could not be read.
+        self._unread_at: int | None = None
         self._chars = 0
         self._lines = 0
         self._has_prompt = False
@@ -98,7 +108,7 @@ class SessionReader:
                 self.session.parents.add(file.inherited_from)
 
     def add_ancestors(self, path: Path, list_entries: ListFolder = list_folder) -> None:
-        """Read the prompts of the sessions that this one was forked from. Raises one of `lines.READ_ERRORS`.
+        """Read the prompts of the sessions that this one is a fork or a copy of. Raises one of `lines.READ_ERRORS`.
 
         A fork lacks their undone turns, but may have an answer that repeats a secret from one.
         """
@@ -108,11 +118,22 @@ class SessionReader:
             seen.add(parent)
             for adapter in self._adapters:
                 for file in adapter.find_session(path, parent, list_entries):
-                    reader = SessionReader(lambda step: step if isinstance(step, Prompt) else None)
-                    reader.add_files([SessionPart(file)])
-                    ancestor = reader.finish()
-                    session.parents |= ancestor.parents
-                    session.ancestors_prompts += [turn.prompt for turn in ancestor.turns if turn.prompt]
+                    session.parents |= self._add_ancestor(file).parents
+        for original in filter(None, (adapter.find_original(path) for adapter in self._adapters)):
+            # The copy has all prompts, except for the replies in dialogs.
+            with suppress(*lines.READ_ERRORS):
+                if present := locate_transcript(original):
+                    self._add_ancestor(present)
+                    session.copied_from = str(present)
+
+    def _add_ancestor(self, path: Path) -> ParsedSession:
+        reader = SessionReader(lambda step: step if isinstance(step, Prompt) else None)
+        reader.add_files([SessionPart(path)])
+        ancestor = reader.finish()
+        self.session.ancestors_prompts += [turn.prompt for turn in ancestor.turns if turn.prompt]
+        if ancestor.has_unread_prompt:
+            self._unread_at = 0
+        return ancestor
 
     def add_subagent_changes(self, path: Path) -> None:
         """Add the files that each subagent changed to the turn that started it. Raises OSError."""
@@ -130,8 +151,9 @@ class SessionReader:
             adapter.finish()
         session.is_recognized = self._has_prompt or not (self._has_content or self._lines > _EMPTY_SESSION_LINES)
         session.parents -= {"", session.id}
+        self._withhold_after_unread()
         turn = None
-        for step, file in self._steps:
+        for step, file in self._sort_steps():
             if isinstance(step, Prompt | AgentAnswer) and not step.text.strip():
                 continue
             is_undone = step.branch is not None and step.branch.is_undone
@@ -146,12 +168,35 @@ class SessionReader:
                 turn.steps.append(step)
         return session
 
+    def _withhold_after_unread(self) -> None:
+        """The secrets and the private text of an unread prompt are unknown, so any later text may repeat them."""
+        session = self.session
+        session.has_unread_prompt = any(map(_is_omitted, session.ancestors_prompts))
+        for number, (step, _) in enumerate(self._steps):
+            session.has_unread_prompt |= number == self._unread_at or _is_omitted(step)
+            if session.has_unread_prompt:
+                _remove_agents_text(step, session)
+        session.has_unread_prompt |= self._unread_at is not None
+        if session.has_unread_prompt:
+            session.title = ""
+
+    def _sort_steps(self) -> list[tuple[TurnStep, SessionPart]]:
+        """A step without a branch stays behind the one before it."""
+        places = [0]
+        for step, _ in self._steps:
+            places.append(step.branch.place if step.branch else places[-1])
+        return [entry for _, entry in sorted(zip(places[1:], self._steps, strict=True), key=itemgetter(0))]
+
     @property
     def has_messages(self) -> bool:
         return self._has_prompt or self._has_content
 
     def note_fault(self, record: lines.LineRecord) -> None:
+        """Note a line that the caller does not pass to `add_line`."""
         self._has_content = True
+        steps = SessionReader().parse_line(record.line) if record.line else []
+        if self._unread_at is None and (record.may_be_prompt or any(isinstance(step, Prompt) for step in steps)):
+            self._unread_at = len(self._steps)
         if not record.damaged_text:
             self.session.has_oversized_lines = True
         elif len(self.session.damaged_lines) < _DAMAGED_LINES_MAX:
@@ -187,3 +232,25 @@ class SessionReader:
         if (kept := self._keep(step)) is not None:
             self._steps.append((kept, file))
             self._chars += len(kept.text) if isinstance(kept, Prompt | AgentAnswer) else 0
+
+
+def _is_omitted(step: TurnStep) -> bool:
+    if not isinstance(step, Prompt) or step.sender == "client" or lines.OMITTED not in step.text:
+        return False
+    return lines.OMITTED in f"{step.text}\n{step.own_words}".split("\n")
+
+
+def _remove_agents_text(step: TurnStep, session: ParsedSession) -> None:
+    match step:
+        case AgentAnswer() if step.text:
+            step.text = f" {REMOVED} "
+            step.is_screened = True
+        case Prompt() if step.is_reply or step.is_handover or step.sender == "client":
+            session.ancestors_prompts.append(structs.replace(step))  # a question may be the cue for a password
+            step.text = step.own_words
+        case ToolCall():
+            step.arguments = {}
+        case ToolResult():
+            step.output = ""
+        case WrittenFiles():
+            step.paths = []

@@ -7,9 +7,8 @@ from cortex.base.sensitive import credentials
 from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.base.sentences import find_sentence_spans
 from cortex.importers.private_text import PrivateWords, list_words, split_private, strip_client_text
-from cortex.sessions.transcripts.model import ParsedSession, Prompt
+from cortex.sessions.transcripts.model import REMOVED, ParsedSession, Prompt
 
-REMOVED = "[…]"
 # For text that leaves the machine, only the start of a prompt makes a word public. The rest is often a paste.
 _OPEN_PROMPT_CHARS = 1_000
 _REPLY_WORDS_MAX = 100

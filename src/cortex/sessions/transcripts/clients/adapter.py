@@ -119,6 +119,10 @@ class Adapter:
         """List the files of a transcript's session, oldest first. The list is empty if it is the only one."""
         return []
 
+    def find_original(self, path: Path) -> Path | None:
+        """Return the transcript of another client from which the lines so far have copies."""
+        return None
+
     def list_subagent_changes(self, path: Path, list_folder: ListFolder) -> Iterable[WrittenFiles]:
         """List the files that each subagent of the lines so far changed, with the time at which it started."""
         return ()

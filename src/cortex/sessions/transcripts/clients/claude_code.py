@@ -52,6 +52,12 @@ class _Request(Branch):
     parent: _Request | None = None
     # False if the model never got it as a request of its own, like a local command.
     was_sent: bool = False
+    # The nearest request before it that was sent.
+    origin: _Request | None = None
+    # These count the session's messages: up to its own, up to its youngest child, and up to the last of its branch.
+    sent_at: int = 0
+    branched_at: int = 0
+    grown_at: int = 0
 
 
 class ClaudeCode(Adapter):
@@ -62,6 +68,7 @@ class ClaudeCode(Adapter):
         self._by_line: dict[str, _Request] = {}
         self._read_ids: set[str] = set()
         self._current = self._last_sent = self._before_compaction = self._requests[0]
+        self._messages = 0
         self._session_id = ""
         # Older versions record the prompts that were typed during a turn only as operations on a queue.
         self._waiting: deque[Prompt] = deque(maxlen=QUEUED_PROMPTS_MAX)
@@ -98,18 +105,19 @@ class ClaudeCode(Adapter):
         return ()
 
     def finish(self) -> None:
-        """Undo each request that the last one does not descend from. A rewind leaves no other trace.
+        """Undo each request that has a younger sibling and has not grown since. A rewind leaves no other trace.
 
-        Single lines cannot be judged this way: parallel tool calls and local commands branch off too.
+        A branch that grows again belongs to a second window. Single lines cannot be judged this way: parallel tool
+        calls and local commands branch off too.
         """
-        surviving = set()
-        request: _Request | None = self._last_sent
-        while request is not None:
-            surviving.add(id(request))
-            request = request.parent
+        for request in reversed(self._requests):
+            if request.origin is not None:
+                request.origin.branched_at = max(request.origin.branched_at, request.sent_at)
+                request.origin.grown_at = max(request.origin.grown_at, request.grown_at)
         for request in self._requests:
-            if id(request) not in surviving:
-                request.is_undone = request.was_sent or (request.parent is not None and request.parent.is_undone)
+            if request.origin is not None and request.parent is not None:
+                is_left = request.was_sent and request.origin.branched_at > request.grown_at
+                request.is_undone = is_left or request.parent.is_undone
 
     @staticmethod
     def read_command_output(result: ToolResult) -> str | None:
@@ -200,7 +208,10 @@ class ClaudeCode(Adapter):
         yield prompt
 
     def _begin_request(self, prompt: Prompt) -> None:
-        self._current = _Request(parent=self._current)
+        parent = self._current
+        # A notice of the client continues the turn of its own window.
+        place = parent.place if prompt.sender == "client" else len(self._requests)
+        self._current = _Request(place=place, parent=parent, origin=_find_sent(parent))
         self._requests.append(self._current)
         # The name comes first in a command that Claude Code runs itself, and the message in a skill.
         text = prompt.text.lstrip()
@@ -209,9 +220,13 @@ class ClaudeCode(Adapter):
             self._mark_sent()
 
     def _mark_sent(self) -> None:
-        if not self._current.was_sent:
-            self._current.was_sent = True
-            self._last_sent = self._current
+        request = self._current
+        self._messages += 1
+        self.session.has_gap |= _find_sent(request) is not self._last_sent
+        self._last_sent = request
+        request.was_sent = True
+        request.sent_at = request.sent_at or self._messages
+        request.grown_at = self._messages
 
     def _read_reply(self, line: Line, key: str, feedback: list[str]) -> Iterator[Prompt]:
         dialog = get_object(line, "toolUseResult")
@@ -312,6 +327,10 @@ class ClaudeCode(Adapter):
     @staticmethod
     def is_scripted_run(environ: Mapping[str, str]) -> bool:
         return environ.get("CLAUDE_CODE_ENTRYPOINT", "").startswith(_SCRIPTED)
+
+
+def _find_sent(request: _Request) -> _Request:
+    return request if request.was_sent or request.origin is None else request.origin
 
 
 def _is_aside(line: Line) -> bool:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.base.system.client_folders import read_settings
 from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients.adapter import (
@@ -39,6 +40,9 @@ _FOLDER_DEPTH = 3
 _EARLY_KINDS = ("message", "function_call", "function_call_output", "reasoning")
 _PROMPT_KINDS = ("UserMessage", "user_message")
 _ANSWER_KINDS = ("AgentMessage", "agent_message")
+# `/import` copies the sessions of other clients. It numbers the turns of each alike, and lists the sources in a file.
+_COPIED_TURN = "external-import-turn-"
+_IMPORTS_FILE = "external_agent_session_imports.json"
 _QUESTION_TOOL = "request_user_input"
 _NOTE = "user_note: "
 # Codex reports a command's exit code in the first lines of its output, or at the end of a JSON result.
@@ -55,6 +59,9 @@ class Codex(Adapter):
         self._header_id = ""
         self._turn_id = ""
         self._prompts_in_turn = 0
+        # The Unix time of the original of each copied turn.
+        self._copies: list[tuple[Branch, float]] = []
+        self._turn_start = 0.0
         self._goal = ""
         self._questions: dict[str, list[Line]] = {}
         self._subagents: dict[str, None] = {}
@@ -82,6 +89,16 @@ class Codex(Adapter):
         for step in steps:
             step.branch = self._branches[-1]
         return steps
+
+    def finish(self) -> None:
+        starts = (start for branch, start in self._copies if not branch.is_undone)
+        self.session.copied_until = max(starts, default=0)
+
+    def find_original(self, path: Path) -> Path | None:
+        root = _find_root(path) if self._copies else None
+        records = list_objects(read_settings(root / _IMPORTS_FILE).get("records")) if root else []
+        sources = {get_text(record, "imported_thread_id"): get_text(record, "source_path") for record in records}
+        return next((Path(sources[one]) for one in (self.session.id, *self.session.parents) if sources.get(one)), None)
 
     @staticmethod
     def read_command_output(result: ToolResult) -> str | None:
@@ -122,6 +139,7 @@ class Codex(Adapter):
     def _read_turn_event(self, kind: str, event: Line) -> Iterator[ClientNotice]:
         if kind == "task_started":
             self._turn_id = get_text(event, "turn_id")
+            self._turn_start = start if isinstance(start := event.get("started_at"), int) else 0
             self._prompts_in_turn = 0
             # A person may resume a script's session, and the reverse.
             if (trigger := get_object(event, "turn_attribution").get("turn_trigger")) in ("exec", "user"):
@@ -144,6 +162,8 @@ class Codex(Adapter):
 
     def _read_item(self, item: Line) -> Iterable[TurnStep]:
         kind = item.get("type")
+        if self._turn_id.startswith(_COPIED_TURN):
+            return self._read_copy(item)
         if kind in _PROMPT_KINDS:
             self._drop_raw_messages()
             return [self._read_prompt(item.get("content", item.get("message")), get_text(item, "id"))]
@@ -159,6 +179,15 @@ class Codex(Adapter):
         if kind == "SubAgentActivity":
             self._subagents[get_text(item, "agent_thread_id")] = None
         return ()
+
+    def _read_copy(self, item: Line) -> Iterator[TurnStep]:
+        """Pass a copied prompt only to the screen. A copy does not show whether its original must stay out."""
+        self._drop_raw_messages()
+        if item.get("type") in _PROMPT_KINDS:
+            self.session.ancestors_prompts.append(self._read_prompt(item.get("content", item.get("message")), ""))
+            self._copies.append((self._branches[-1], self._turn_start))
+            yield Prompt(text="", sender="client")  # the format is known, even if no other prompt follows
+            yield ClientNotice(kind="aside")
 
     def _read_prompt(self, content: object, message_id: str) -> Prompt:
         self._branches.append(Branch())
@@ -300,13 +329,17 @@ def _read_base(path: Path | None) -> Line:
     return get_object(get_object(next(lines.read_lines(path), {}), "payload"), "history_base")
 
 
+def _find_root(path: Path) -> Path | None:
+    folders = path.absolute().parents[: _FOLDER_DEPTH + 1]
+    return next((folder.parent for folder in folders if folder.name in _FOLDERS), None)
+
+
 def _list_related(path: Path, wanted_id: str, list_folder: ListFolder) -> list[Path]:
     """List the files with an id in their name, in the Codex folder that has `path`, or else next to it."""
     if not wanted_id:
         return []
-    roots = [folder.parent for folder in path.absolute().parents[: _FOLDER_DEPTH + 1] if folder.name in _FOLDERS]
-    if roots:
-        paths = _list_rollouts([roots[0] / name for name in _FOLDERS], list_folder, wanted_id)
+    if root := _find_root(path):
+        paths = _list_rollouts([root / name for name in _FOLDERS], list_folder, wanted_id)
     else:
         paths = [other for other in list_folder(path.parent, "*") if wanted_id in other.name]
     return [other for other in paths if wanted_id in _read_ids(other)]

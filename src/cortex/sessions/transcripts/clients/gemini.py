@@ -1,8 +1,15 @@
-"""Gemini CLI. It writes a message again whenever it changes, and later lines can patch or remove it."""
+"""Gemini CLI. It writes a message again whenever it changes, and later lines can patch or remove it.
+
+To compress a conversation, it writes a summary, copies the latest messages under new ids, and removes all earlier ids.
+To shorten the output of tools, it does the same without a summary. Neither takes anything back.
+"""
 
 import os
 from collections.abc import Iterator, Mapping
+from itertools import dropwhile, pairwise, takewhile
 from pathlib import Path
+
+from msgspec import structs
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.short_hashes import compute_sha256
@@ -34,10 +41,19 @@ _OUTPUT = compile_lazily(r"(?ms)^Output: (.*?)\n(?:Exit Code|Signal|Background P
 # It records every notice that it shows, including those of its own commands. Only the text tells them apart.
 _ERROR = "[API Error"
 _INTERRUPTIONS = ("Request cancelled.", "User cancelled the request.")
+# It answers its own summary with this. The summary is a model's text, and need not begin with <state_snapshot>.
+_AFTER_SUMMARY = "Got it. Thanks for the additional context!"
 
 
 class _Message(Branch):
     step: Prompt | AgentAnswer | None = None
+    # A hash of the text that the model got, which a copy has too.
+    digest: int = 0
+    # A recorded answer names its model, and is no list of parts.
+    may_be_copy: bool = False
+    is_copy: bool = False
+    # The position of a copied prompt's original.
+    original: int | None = None
 
 
 class Gemini(Adapter):
@@ -60,21 +76,77 @@ class Gemini(Adapter):
             self._rewind(get_text(line, "$rewindTo"))
             yield ClientNotice(kind="completion")
         self._apply_patch(get_object(line, "$patch"))
-        for message in (line, *list_objects(get_object(line, "$set").get("messages"))):
+        changes = get_object(line, "$set")
+        for message in (line, *list_objects(changes.get("messages"))):
             if message.get("type", message.get("role")) in _KINDS:
                 self.session.time = get_text(message, "timestamp") or self.session.time
                 yield from self._read_message(message)
+        if "messages" in changes or "sessionId" in changes:
+            self.finish()
+
+    def finish(self) -> None:
+        """The file may end before the line that removes the old ids."""
+        self._merge_copies(set())
 
     def _rewind(self, message_id: str) -> None:
         self.session.has_gap |= message_id not in self._positions
-        for message in self._messages[self._positions.get(message_id, len(self._messages)) :]:
+        position = self._positions.get(message_id, len(self._messages))
+        originals = [message.original for message in self._messages[position:] if message.original is not None]
+        for message in self._messages[min([position, *originals]) :]:
             message.is_undone = True
 
+    def _merge_copies(self, removed: set[int]) -> bool:
+        """Drop the latest messages if they are copies of earlier ones, and return whether they are."""
+        positions = reversed(range(len(self._messages)))
+        latest = list(takewhile(lambda one: self._messages[one].may_be_copy and one not in removed, positions))[::-1]
+        summary = next((one for one, reply in pairwise(latest) if self._is_after_summary(reply)), None)
+        if summary is None and not (removed and latest):
+            return False
+        start = latest[0] if summary is None else summary
+        copies = self._messages[start:]
+        prompts = [message for message in copies[summary is not None :] if isinstance(message.step, Prompt)]
+        originals = self._match_prompts(prompts, start)
+        if summary is None:
+            if not prompts or len(originals) < len(prompts):
+                return False
+            # A checkpoint restores only the start of the conversation.
+            later = self._messages[originals[0] + 1 : start]
+            for message in dropwhile(lambda one: not isinstance(one.step, Prompt), later):
+                message.is_undone = True
+        unmatched = (message.step for message in prompts[: len(prompts) - len(originals)])
+        self.session.ancestors_prompts += [structs.replace(step) for step in unmatched if isinstance(step, Prompt)]
+        for message, position in zip(reversed(prompts), originals, strict=False):
+            message.original = position
+            original = self._messages[position].step
+            if isinstance(original, Prompt) and isinstance(message.step, Prompt):
+                original.copy_keys += (message.step.key,)
+        for message in copies:
+            if message.step is not None:
+                message.step.text = ""
+            message.step = None
+            message.may_be_copy = False
+            message.is_copy = True
+        return True
+
+    def _is_after_summary(self, position: int) -> bool:
+        step = self._messages[position].step
+        return isinstance(step, AgentAnswer) and step.text == _AFTER_SUMMARY
+
+    def _match_prompts(self, copies: list[_Message], end: int) -> list[int]:
+        """Return the positions of the originals, the latest first. Only their order tells equal prompts apart."""
+        originals: list[int] = []
+        for position in reversed(range(end)):
+            message = self._messages[position]
+            is_open = len(originals) < len(copies) and isinstance(message.step, Prompt) and not message.is_undone
+            if is_open and message.digest == copies[-1 - len(originals)].digest:
+                originals.append(position)
+        return originals
+
     def _apply_patch(self, patch: Line) -> None:
-        removed = patch.get("removeIds")
-        for message_id in map(str, removed if isinstance(removed, list) else []):
-            if message_id in self._positions:
-                self._messages[self._positions[message_id]].is_undone = True
+        removed = {self._positions[one] for one in list_texts(patch.get("removeIds")) if one in self._positions}
+        if "removeIds" in patch and not self._merge_copies(removed):
+            for position in removed:
+                self._messages[position].is_undone = True
         for update in (patch, *list_objects(patch.get("updates"))):
             position = self._positions.get(get_text(update, "id"))
             if position is not None and "content" in update and (step := self._messages[position].step):
@@ -86,6 +158,9 @@ class Gemini(Adapter):
             return _read_notice(get_text(line, "content", "message"))
         message_id = get_text(line, "id")
         message = self._find_message(message_id)
+        if message.is_copy:
+            return []
+        message.may_be_copy = kind == "user" or ("model" not in line and isinstance(line.get("content"), list))
         # Gemini CLI sets `displayContent` if it expanded file contents into the prompt.
         content = next(filter(None, map(line.get, ("displayContent", "content", "text", "message"))), None)
         calls = list_objects(line.get("toolCalls"))
@@ -97,6 +172,7 @@ class Gemini(Adapter):
             steps.append(message.step)
         elif not any("functionResponse" in part for part in list_objects(content)):
             message.step = self.make_prompt(content, self.make_key(message_id))
+            message.digest = hash(join_text(line.get("content")))
             steps.append(message.step)
         for call in calls:
             steps += self._read_call(call)
