@@ -7,6 +7,7 @@ The backup is the schema `main`, and the readable content of the database that i
 import shlex
 from collections.abc import Callable, Iterator
 from functools import partial
+from itertools import batched
 from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
@@ -17,7 +18,7 @@ from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
 from cortex.backup.sides import Side, map_retraction_times, read_version, select_ids
 from cortex.backup.staged_writes import CarriedChange, find_admin_key, record_change, record_event, rotate_admin_key
-from cortex.base import ids, times
+from cortex.base import ids, limits, times
 from cortex.base.plurals import format_count
 from cortex.base.system import random_bytes
 from cortex.base.user_projects import is_user_project
@@ -33,7 +34,7 @@ from cortex.ledger.node_key import NodeKey
 from cortex.memory.admission.actors import name_admitter
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.erasure import erased_users, erasure, forgotten_lines
+from cortex.memory.erasure import erased_users, erasure, forgotten_lines, withdrawal_records
 from cortex.memory.facts import lookup, marks, pins, team
 from cortex.memory.facts.application_data import HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
@@ -58,7 +59,7 @@ from cortex.memory.state_records import (
     carry_records,
 )
 from cortex.memory.versions import dismissals, histories, replacements
-from cortex.ops import fields, journal
+from cortex.ops import fields, journal, kept_turns
 from cortex.ops.facts.commands import open_spares, withdraw_learned
 from cortex.ops.facts.project_policy import write_policy_mark
 from cortex.ops.facts.replacing import record_again
@@ -496,6 +497,8 @@ class CarryOver:
         for fact_id in erased:
             project = _ensure_fact_row(tx, fact_id, self._former_projects)
             actor = erasure.ADOPTING_ACTOR if fact_id in adopted and is_user_project(project) else None
+            if self._side.current is not None and kept_turns.has_expired(self._side.current, fact_id):
+                actor = kept_turns.EXPIRY_ACTOR
             self._record_change(tx, partial(facts.erase, fact_id=fact_id), actor=actor)
             what = f"fact {fact_id} stays forgotten"
             if shared_id := self._later.shares.get(fact_id):
@@ -545,14 +548,15 @@ class CarryOver:
         forgotten_lines.hash_shared_entries(tx, key, [(private_id, _build_revision(shared))])
 
     def _keep_records_of_erasures(self, tx: Tx) -> None:
-        """Copy the hashes of forgotten and shared entries, and the links from shared lessons to their episodes."""
+        """Copy the hashes of forgotten and shared entries, and the records of what was withdrawn."""
         if self._side.current is not None:
             hashes: Any = self._side.current.execute("SELECT mark, fact_id FROM forgotten_part")
             kept = (row for row in hashes if row[1] not in self._later.unshared)
             tx.executemany("INSERT OR IGNORE INTO main.forgotten_part VALUES (?, ?)", kept)
-            for lesson in captured.list_shared_lessons(self._side.current):
-                if lesson.private_id not in self._later.unshared:
-                    captured.add_shared_lesson(tx, lesson)
+        if self._side.current is not None and self._side is self._later.private:
+            missing = set(withdrawal_records.list_own(self._side.current)).difference(withdrawal_records.list_own(tx))
+            for batch in batched(missing, limits.LEDGER_BATCH_MAX):
+                self._record_change(tx, partial(withdrawal_records.write_records, records=batch))
         if self._side.is_gone or "forgotten_part" in self._side.lost:
             forgotten_lines.hash_forgotten(tx, NodeKey(self._settings.node_key_path), self._erasures)
 

@@ -12,7 +12,14 @@ from cortex.backup import full_backup
 from cortex.backup.archive import decrypt_files, read_chunks
 from cortex.backup.carry_over import HUB_UNSET
 from cortex.backup.encrypted_export import EXPORT_NAMES
-from cortex.backup.restore_database import Part, Restored, RestoreOptions, commit_restore, stage_restore
+from cortex.backup.restore_database import (
+    Part,
+    Restored,
+    RestoreOptions,
+    commit_restore,
+    settle_restored,
+    stage_restore,
+)
 from cortex.backup.staging import Staging, open_staging
 from cortex.backup.storage import series
 from cortex.backup.storage.locations import Storage, open_location
@@ -67,6 +74,8 @@ def restore_all(
         restored.warnings.extend(_drop_reasons(receipts, erased))
         replaced += _stage_files(staging, settings, receipts)
         commit_restore(staging, settings, restored, storage.locate(archive))
+    if not restore_forgotten:
+        restored.warnings.extend(settle_restored(settings))
     if keeps_unset and HUB_UNSET not in restored.carried_over:
         restored = structs.replace(restored, carried_over=[HUB_UNSET, *restored.carried_over])
     replaced += restored.files_before

@@ -1,5 +1,6 @@
 """Restore of the databases from a backup, even if the current ones cannot be opened. See DESIGN.md."""
 
+import asyncio
 import os
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct, structs
 
-from cortex.app import get_default_actor
+from cortex.app import get_default_actor, open_app, open_private_app
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
@@ -33,12 +34,14 @@ from cortex.ledger import chain, checkpoint_signing, verified_state
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
+from cortex.memory.erasure import withdrawal_records
 from cortex.memory.facts import counts
 from cortex.memory.projects import hidden_facts, private_record
 from cortex.memory.state_records import IS_PRIVATE
 from cortex.ops import journal
 from cortex.ops.agents import signing
 from cortex.ops.client.recent_writes import COPY_DAYS
+from cortex.ops.erasure import received
 from cortex.ops.node import private_backups, restore_diff
 from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
 from cortex.ops.node_state.api_key_records import has_key_holders
@@ -160,7 +163,25 @@ def restore(
     with open_staging(settings) as staging:
         restored, _ = stage_restore(staging, settings, source, options, progress)
         commit_restore(staging, settings, restored, str(source.absolute()))
+    if not restore_forgotten:
+        restored.warnings.extend(settle_restored(settings))
     return restored
+
+
+def settle_restored(settings: Settings) -> list[str]:
+    """Erase what the withdrawal records cover, because the backup may have copies that the replaced data lacked."""
+    if not private_record.has_content(settings.private_db):
+        return []
+    try:
+        with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            if not withdrawal_records.read_position(tx):
+                return []
+        open_database = open_app if settings.url is None else open_private_app
+        with closing(open_database(settings, face="cli", cwd=settings.home)) as app:
+            asyncio.run(received.settle(app.context, after=0))
+    except (CortexError, apsw.Error) as error:  # The restore itself has succeeded.
+        return [f"cannot check the restored conversations for forgotten text: {error}"]
+    return []
 
 
 def commit_restore(staging: Staging, settings: Settings, restored: Restored, location: str) -> None:

@@ -25,7 +25,8 @@ from cortex.sessions import keeping
 from cortex.sessions.opening import MESSAGES, open_session
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.lines import READ_ERRORS
-from cortex.settings import Settings, off_switch, unkept
+from cortex.sessions.withdrawn import load_withdrawn
+from cortex.settings import Settings, off_switch
 from cortex.settings.project_detection import find_user_home
 
 # The newest turns are embedded for this long. Each later save of a session embeds some more.
@@ -66,7 +67,7 @@ def find_past_sessions(settings: Settings, folder: Path) -> PastSessions:
             past.notes.append(f"left out the sessions of {client}: it was installed with --no-keep")
     if search.unassigned:
         past.notes.append(f"left out sessions in folders that may have held another project: {min(search.unassigned)}")
-    if unkept.list_erasures(settings.home, [("project", project) for project in projects]):
+    if any(load_withdrawn(settings, [], project, []).periods for project in projects):
         past.notes.append("left out the turns from before this project's facts were erased")
     past.files.sort()  # A fork has copies of its parent's turns, so the older session must claim them first.
     return past

@@ -51,6 +51,13 @@ COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
 # The mark of `memory/erasure/erased_users.py`.
 USER_ERASED = f"{PREFIX}50"  #: An application's user was erased completely
+# The marks of `memory/erasure/withdrawal_records.py`. Only a private database has them.
+WITHDRAWN_SESSION = f"{PREFIX}60"  #: An agent session is forgotten up to a time
+WITHDRAWN_PROJECT = f"{PREFIX}61"  #: The agent sessions of a project are forgotten up to a time
+WITHDRAWN_PHRASE = f"{PREFIX}62"  #: A phrase is forgotten in the agent sessions up to a time
+WITHDRAWN_TURN = f"{PREFIX}63"  #: A turn is forgotten, with the facts that came from it
+WITHDRAWN_EPISODE = f"{PREFIX}64"  #: The episode of an agent session is forgotten
+SETTLED = f"{PREFIX}65"  #: The position in the ledger up to which those marks are applied
 # The marks of `memory/sessions/turn_links.py` and `hidden_turns.py`. Only a private database has them.
 SOURCE_TURN = f"{PREFIX}68"  #: The link from a fact to a turn that it came from
 DERIVED = f"{PREFIX}69"  #: The link from the turn to that fact

@@ -10,8 +10,9 @@ import msgspec
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
+from cortex.ledger.mark_entries import WITHDRAWN_TURN
 from cortex.memory.changes import bulk_erase, facts
-from cortex.memory.erasure import erasure
+from cortex.memory.erasure import erasure, withdrawal_records
 from cortex.memory.gate import gated
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.model import Fact, RevisionContent
@@ -108,7 +109,9 @@ def has_expired(tx: Tx, fact_id: str) -> bool:
 
 
 def is_forgotten(tx: Tx, turn_id: str) -> bool:
-    """Check whether the user erased a turn. Its `erase` entry is the record of that."""
+    """Check whether the user erased a turn. One that release 0.4.0 erased has only its `erase` entry as a record."""
+    if withdrawal_records.is_recorded(tx, WITHDRAWN_TURN, turn_id):
+        return True
     latest = turns.find_latest_id(tx, turn_id)
     return captured.is_used(tx, latest) and not erasure.select_unerased(tx, [latest]) and not has_expired(tx, latest)
 

@@ -3,13 +3,14 @@
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec import structs
 
 from cortex.errors import CortexError
 from cortex.importers.json_fields import Line
 from cortex.importers.private_text import compute_checksum, split_private
+from cortex.memory.erasure.forgotten_phrases import mask_value
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions import identity
@@ -121,7 +122,8 @@ def open_session(
     identity.adopt_stored_keys(settings, parsed)
     _identify_turns(parsed)
     turn_ids = list(dict.fromkeys(turn.id for turn in parsed.turns if turn.id))
-    taken_back = load_withdrawn(settings, session_ids, project, turn_ids)
+    began = min(map(_read_start, parsed.turns), default=0)
+    taken_back = load_withdrawn(settings, session_ids, project, turn_ids, began)
     folder = parsed.folder or (files.find_folder(present) if present else "")
     is_off = off_switch.excludes_sessions(settings.home, session_ids, folder)
     is_off = is_off or unkept.is_marked(settings.home, session_ids)
@@ -243,12 +245,4 @@ def _screen_step(step: TurnStep, screen: SessionScreen, detail: Detail) -> TurnS
 
 def _mask_step(step: TurnStep, mask: Callable[[str], str]) -> TurnStep:
     texts = {name: value for name, value in structs.asdict(step).items() if name not in _LABELS}
-    return structs.replace(step, **_mask_value(texts, mask))
-
-
-def _mask_value(value: Any, mask: Callable[[str], str]) -> Any:
-    if isinstance(value, dict):
-        return {name: _mask_value(part, mask) for name, part in value.items()}
-    if isinstance(value, list):
-        return [_mask_value(part, mask) for part in value]
-    return mask(value) if isinstance(value, str) else value
+    return structs.replace(step, **mask_value(texts, mask))

@@ -1,54 +1,140 @@
 """What the user has asked to forget, as far as it concerns one agent session."""
 
-from collections.abc import Sequence
-from contextlib import closing
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from functools import cached_property
+from pathlib import Path
 
 import apsw
 from msgspec import Struct
 
-from cortex.db.connect import connect_reader
+from cortex.base import ids, times
+from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
-from cortex.memory.erasure import forgotten_phrases
+from cortex.ledger.mark_entries import WITHDRAWN_EPISODE, WITHDRAWN_PHRASE, WITHDRAWN_PROJECT, WITHDRAWN_SESSION
+from cortex.memory.erasure import forgotten_phrases, withdrawal_records
+from cortex.memory.erasure.forgotten_phrases import Finder, KeyedLines, ListedPhrases, SaltedPhrases
+from cortex.memory.erasure.withdrawal_records import Period
+from cortex.memory.facts.file_parts import hash_words
 from cortex.memory.projects import private_record
-from cortex.memory.sessions import recent_sessions
-from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.memory.sessions import kept_sessions, recent_sessions
 from cortex.ops import kept_turns
 from cortex.settings import Settings, unkept
-from cortex.settings.unkept import Subject
+
+# Release 0.4.0 replaced an episode that lost a quote by a copy, within this time.
+_COPY_SECONDS = 60
+_HAS_COPY = (
+    "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE r.key = ? AND r.recorded_at < ?"
+)
 
 
-class Withdrawn(Struct):
-    """The withdrawals that may concern a session. Two are equal unless the user forgot something in between."""
+class Withdrawn(Struct, dict=True):
+    """The withdrawals that may concern a session. `position` is that of the latest record, whatever it concerns."""
 
-    turn_ids: set[str]
-    until: float | None
-    entry: RecentSession | None
+    position: int = 0
+    # True if the user forgot its episode, which must then not be saved again.
+    lacks_episode: bool = False
+    turn_ids: set[str] = set()
+    periods: list[Period] = []
+    phrases: list[tuple[bytes, Period]] = []
+    hashed: list[KeyedLines | ListedPhrases] = []
 
     def covers(self, turn_id: str, began: float) -> bool:
         """Check whether a turn that began at this Unix time is forgotten completely."""
-        return turn_id in self.turn_ids or (self.until is not None and began <= self.until)
+        return turn_id in self.turn_ids or any(period.covers(began) for period in self.periods)
 
     def has_phrases(self, began: float) -> bool:
-        return self.entry is not None
+        return bool(self.hashed) or any(period.covers(began) for _, period in self.phrases)
 
     def mask(self, text: str, began: float) -> str:
         """Replace the forgotten phrases in a text of a turn that began at this Unix time."""
-        return text if self.entry is None else forgotten_phrases.remove_phrases(self.entry, text)
+        return forgotten_phrases.mask_text(text, began, self._finders) if self.hashed or self.phrases else text
+
+    @cached_property
+    def _finders(self) -> list[Finder]:
+        salted = SaltedPhrases((digest, period.covers) for digest, period in self.phrases)
+        return [salted.find, *(hashes.find for hashes in self.hashed)]
 
 
-def load_withdrawn(settings: Settings, session_ids: Sequence[str], project: str, turn_ids: Sequence[str]) -> Withdrawn:
-    """Read the withdrawals for a session and those that it was forked from. Raises OSError or a CortexError."""
-    subjects: list[Subject] = [("project", project), *(("session", session_id) for session_id in session_ids)]
-    ends = [ended for _, ended in unkept.list_erasures(settings.home, subjects)]
-    entry = recent_sessions.find_session(recent_sessions.read_sessions(settings.home), next(iter(session_ids), ""))
-    phrases = None
-    if entry and entry.forgotten:
-        phrases = RecentSession(session="", host="", client="", began_at=0, forgotten=entry.forgotten, salt=entry.salt)
-    forgotten: set[str] = set()
-    if private_record.has_content(settings.private_db):
-        try:
-            with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-                forgotten = {turn_id for turn_id in turn_ids if kept_turns.is_forgotten(tx, turn_id)}
-        except apsw.Error as error:
-            raise translate(error, str(settings.private_db)) from error
-    return Withdrawn(forgotten, max(ends, default=None), phrases)
+def load_withdrawn(
+    settings: Settings, session_ids: Sequence[str], project: str, turn_ids: Sequence[str], began: float = 0
+) -> Withdrawn:
+    """Read the withdrawals for a session and its ancestors, which `began` then. Raises OSError or a CortexError."""
+    withdrawn = Withdrawn()
+    with ExitStack() as stack:
+        private = stack.enter_context(_read(settings, settings.private_db))
+        shared = stack.enter_context(_read(settings, settings.db)) if settings.url is None else None
+        databases = [tx for tx in (private, shared) if tx is not None]
+        renames = withdrawal_records.list_renames(databases, settings)
+        if private is not None:
+            withdrawn.position = withdrawal_records.read_position(private)
+            withdrawn.turn_ids = {turn_id for turn_id in turn_ids if kept_turns.is_forgotten(private, turn_id)}
+            episode_id = ids.uuid8(kept_sessions.make_session_key(next(iter(session_ids), "")))
+            withdrawn.lacks_episode = withdrawal_records.is_recorded(private, WITHDRAWN_EPISODE, episode_id)
+            records = withdrawal_records.list_timed(private, began)
+            hashed_ids = set(map(ids.uuid8, session_ids))
+            withdrawn.periods += [
+                one.period for one in records if one.mark == WITHDRAWN_SESSION and one.id in hashed_ids
+            ]
+            for record, period in withdrawal_records.select_for_project(records, project, renames):
+                if record.mark == WITHDRAWN_PROJECT:
+                    withdrawn.periods.append(period)
+                elif record.mark == WITHDRAWN_PHRASE:
+                    withdrawn.phrases.append((record.digest, period))
+        names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}
+        if any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in databases):
+            _add_keyed_lines(withdrawn, settings, databases, session_ids, names, began)
+        _add_earlier_files(withdrawn, settings, session_ids, names)
+    return withdrawn
+
+
+def has_changed(settings: Settings, withdrawn: Withdrawn) -> bool:
+    """Check whether the user has forgotten anything since these were read. Raises a CortexError."""
+    with _read(settings, settings.private_db) as tx:
+        return tx is not None and withdrawal_records.read_position(tx) != withdrawn.position
+
+
+@contextmanager
+def _read(settings: Settings, path: Path) -> Iterator[Tx | None]:
+    if not private_record.has_content(path):
+        yield None
+        return
+    try:
+        with closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            yield tx if tx.table_exists("main", "forgotten_part") else None  # it may be new, or not migrated yet
+    except apsw.Error as error:
+        raise translate(error, str(path)) from error
+
+
+def _add_keyed_lines(
+    withdrawn: Withdrawn,
+    settings: Settings,
+    databases: list[Tx],
+    session_ids: Sequence[str],
+    names: set[str],
+    began: float,
+) -> None:
+    """Add the facts that have only the hashes of their lines. An episode that 0.4.0 forgot took its session along."""
+    from cortex.ledger.node_key import NodeKey  # these are slow to import, and many memories have forgotten nothing
+    from cortex.memory.erasure import forgotten_lines
+
+    lines = forgotten_lines.read_unrecorded(databases, NodeKey(settings.node_key_path), names, began)
+    if lines.hashes:
+        withdrawn.hashed.append(lines)
+    for key in map(kept_sessions.make_session_key, session_ids):
+        if until := lines.hashes.get(hash_words(lines.secret, b"entry", [key])):
+            latest = times.from_micros(int((until + _COPY_SECONDS) * 1e6))
+            if not any(query_value(tx, _HAS_COPY, (key, latest)) for tx in databases):
+                withdrawn.periods.append(Period(until))
+
+
+def _add_earlier_files(withdrawn: Withdrawn, settings: Settings, session_ids: Sequence[str], names: set[str]) -> None:
+    """Add what release 0.4.0 recorded in the hooks' files."""
+    subjects: list[unkept.Subject] = [("project", name) for name in names]
+    subjects += [("session", session_id) for session_id in session_ids]
+    withdrawn.periods += [Period(ended) for _, ended in unkept.list_erasures(settings.home, subjects)]
+    for entry in recent_sessions.read_sessions(settings.home):
+        if entry.session in session_ids and entry.forgotten:
+            withdrawn.hashed.append(ListedPhrases(entry.salt, entry.forgotten))
+        if entry.session in session_ids and entry.lacks_phrases and entry.since:
+            withdrawn.periods.append(Period(entry.since))

@@ -28,11 +28,6 @@ def record_pause(home: Path, began: float) -> None:
     _touch(home, f"{_PAUSE} {began:.3f} {time.time():.3f}")
 
 
-def record_erasure(home: Path, subject: Subject) -> None:
-    """Record that all that a session or a project has said so far is forgotten. Raises OSError."""
-    _touch(home, f"{_name_subject(subject)} 0 {time.time():.3f}")
-
-
 def list_pauses(home: Path) -> list[Period]:
     """Raises OSError."""
     pauses = []
@@ -43,7 +38,7 @@ def list_pauses(home: Path) -> list[Period]:
 
 
 def list_erasures(home: Path, subjects: Iterable[Subject]) -> list[Period]:
-    """Raises OSError."""
+    """List what release 0.4.0 recorded as forgotten. Raises OSError."""
     return _list_periods(home, set(map(_name_subject, subjects)))
 
 

@@ -21,7 +21,7 @@ from cortex.cli.run import USER_ID_HINT, call_operation, print_result, run_opera
 from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
-from cortex.errors import Invalid, NotFound
+from cortex.errors import Forbidden, Invalid, NotFound
 from cortex.memory.sessions import kept_sessions, turns
 from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts.read import FactView, ShowFact
@@ -141,7 +141,13 @@ class RemoveCommand(OperationCommand):
         terminal.say([heading, *terminal.format_block(text, "  | ")])
         terminal.say(f"other version {shorten_id(one.id)}  {terminal.one_line(one.content)}" for one in fact.versions)
         removal = _choose_removal(self.operation)
-        if not _confirm(removal, _describe_selection(fact, removal)):
+        selection = _describe_selection(fact)
+        if removal is _ERASE:
+            with suppress(Forbidden):  # a server previews only for an admin
+                preview = call_operation(settings, ForgetFacts(ids=[fact.id]))
+                terminal.say(_render_copies(preview))
+                selection += _count_copies(preview)
+        if not _confirm(removal, selection):
             return exit_codes.REFUSED
         code = print_result(call_operation(settings, decode(self.operation, data | {"id": fact.id})), as_json=False)
         if removal is _RETRACT:
@@ -179,12 +185,22 @@ class RemoveManyCommand(OperationCommand):
         return _remove_many(self.operation, self.read(ctx), read_globals(ctx))
 
 
-def _describe_selection(fact: FactView, removal: _Removal) -> str:
-    if removal is _ERASE and fact.type == turns.TYPE:
-        return "this turn, and any episode of its session"
-    if removal is _ERASE and kept_sessions.is_saved_session(fact.type, fact.key):
-        return "this episode, and any kept conversation of its session"
-    return "this fact and its other versions" if fact.versions else "this fact"
+def _describe_selection(fact: FactView) -> str:
+    if fact.type == turns.TYPE:
+        return "this turn"
+    noun = "episode" if kept_sessions.is_saved_session(fact.type, fact.key) else "fact"
+    return f"this {noun} and its other versions" if fact.versions else f"this {noun}"
+
+
+def _render_copies(preview: ForgottenFacts) -> Iterator[str]:
+    from cortex.cli.output.report_renderers import render_copies  # only a question needs it
+
+    return render_copies(preview, terminal.detect_screen())
+
+
+def _count_copies(preview: ForgottenFacts) -> str:
+    count = f" and {format_count(len(preview.derived), 'copy', 'copies')}" if preview.derived else ""
+    return f"{count}, and remove the text from {len(preview.masked):,} more" if preview.masked else count
 
 
 def _show_fact(settings: Settings, name: str, *, includes_copies: bool) -> FactView:
@@ -213,15 +229,20 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     code = print_result(result, as_json=options.json)
     if data.get("source") and not (result.facts or options.json):
         terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])
-    if data.get("thread") and not (result.facts or options.json):
+    withdraws = isinstance(result, ForgottenFacts) and result.withdraws
+    if data.get("thread") and not (result.facts or options.json or (withdraws and request.yes)):
         terminal.note(["--thread must match exactly; `cortex show ID` prints the thread of a turn"])
     files = result.file_versions if isinstance(result, ForgottenFacts) else []
-    if request.yes or not (result.facts or files):
+    if request.yes or not (result.facts or files or withdraws):
         return code
     removal = _choose_removal(operation)
     count = format_count(result.facts, "fact")
     if files:
         count += f" and the versions of {format_count(len(files), 'file')}"
+    if isinstance(result, ForgottenFacts):
+        count += _count_copies(result)
+    if withdraws and not result.facts:
+        count = "this from the agent sessions so far" + count.removeprefix("0 facts")
     if not can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])

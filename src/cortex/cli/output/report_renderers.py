@@ -86,12 +86,22 @@ def _render_hook_facts(selected: HookFacts, screen: Screen) -> Iterator[str]:
         yield f"note: {one_line(note)}"
 
 
+def render_copies(preview: ForgottenFacts, screen: Screen) -> Iterator[str]:
+    for heading, copies in (("erased too:", preview.derived), ("these lose the sentence:", preview.masked)):
+        if copies:
+            yield heading
+        for fact in copies:
+            yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
+
+
 def _render_removed(result: ForgottenFacts | RetractedFacts, screen: Screen) -> Iterator[str]:
     """List the newest selected facts (unless they were erased), then the number of facts removed."""
     for fact in result.newest:
         yield from facts.wrap_fact(fact, screen, _PREVIEW_CHARS)
     if result.newest and (more := result.facts - len(result.newest)):
         yield f"and {more:,} more"
+    if isinstance(result, ForgottenFacts):
+        yield from render_copies(result, screen)
     if not result.facts:
         yield "no matching facts"
     elif result.state == "retracted":

@@ -195,6 +195,9 @@ def _join_receipts(first: ForgottenFacts, second: ForgottenFacts) -> ForgottenFa
         kept=[*first.kept, *second.kept],
         copies=[fact_id for fact_id in (*first.copies, *second.copies) if fact_id not in second.erased],
         files=[*first.files, *second.files],
+        derived=second.derived,
+        masked=second.masked,
+        withdraws=second.withdraws,
     )
 
 
@@ -204,7 +207,7 @@ async def _export(ctx: Context, local: Run, remote: Run, request: ExportFacts) -
     part = structs.replace(request, format=request.choose_format())
     with tempfile.TemporaryDirectory(prefix=".export-", dir=ctx.settings.db.parent) as folder:
         paths = Path(folder, "local"), Path(folder, "remote")
-        ours = await local(structs.replace(part, output=str(paths[0]), include_private=None))
+        ours = await local(structs.replace(part, output=str(paths[0])))
         theirs = await remote(structs.replace(part, output=str(paths[1])))
         path = await asyncio.to_thread(_join_exports, part, paths, ctx.emit)
     retracted = ours.omitted_retracted + theirs.omitted_retracted

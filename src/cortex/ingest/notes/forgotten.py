@@ -1,4 +1,4 @@
-"""Holds forgotten lines back from notes and conversations. A hook uses it too, so it needs no open application."""
+"""Holds forgotten lines back from notes. A hook uses it too, so it needs no open application."""
 
 from contextlib import ExitStack, closing
 from functools import cached_property
@@ -11,9 +11,6 @@ from cortex.settings import Settings
 
 if TYPE_CHECKING:
     from cortex.memory.erasure.forgotten_lines import ForgottenLines
-    from cortex.memory.erasure.forgotten_quotes import ForgottenQuotes
-
-_HAS_KEY = "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE p.name = ? AND r.key = ?"
 
 
 class ForgottenNotes(ExitStack):
@@ -34,29 +31,6 @@ class ForgottenNotes(ExitStack):
             return new.content
         kept = self._lines.remove_from(self._databases[0], new)
         return None if kept is None else kept.content
-
-    def mask_quotes(self, text: str, project: str) -> str:
-        """Replace what a text of a conversation quotes from forgotten facts, or what they were learned from."""
-        if self._lines is None:
-            return text
-        text = self._lines.mask_quotes(self._databases, text, project)
-        return text if self._quotes is None else str(self._quotes.remove_from(text))
-
-    def list_erasure_times(self, key: str, project: str) -> list[str]:
-        """Return when the facts with this fact key were forgotten. Return nothing if one has a copy."""
-        fact_ids = self._lines.find_entry(key, project) if self._lines else ()
-        if not fact_ids or any(query_value(tx, _HAS_KEY, (project, key)) for tx in self._databases):
-            return []
-        erased = "SELECT erased_at FROM fact WHERE id = ?"
-        known = (query_value(tx, erased, (fact_id,)) for fact_id in fact_ids for tx in self._databases)
-        # A client has no record of its server's erasures, other than their hashes.
-        return [str(at) for at in known if at] or [times.now()]
-
-    @cached_property
-    def _quotes(self) -> ForgottenQuotes | None:
-        from cortex.memory.erasure import forgotten_quotes  # most memories have forgotten nothing
-
-        return None if self._private is None else forgotten_quotes.read_forgotten(self._private, self._settings)
 
     @cached_property
     def _databases(self) -> list[Tx]:

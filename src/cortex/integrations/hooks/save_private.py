@@ -22,7 +22,8 @@ from cortex.integrations.hooks.save_queue import (
     QueuedRule,
     QueuedSession,
 )
-from cortex.memory.erasure import forgotten_quotes
+from cortex.ledger.mark_entries import SHARED_AS
+from cortex.memory.facts import marks
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
@@ -199,9 +200,7 @@ async def check_shared_lessons(config: Settings) -> None:
     if config.url is None or not private_record.has_content(config.private_db):
         return
     async with _open(config) as ctx:
-        quoted = await ctx.database.read(partial(forgotten_quotes.list_flagged, flag=forgotten_quotes.HAS_COPIES))
-        lessons = await ctx.database.read(captured.list_shared_lessons)
-        if quoted or lessons:
+        if await ctx.database.read(lambda tx: marks.is_in_use(tx, SHARED_AS)):
             await _check_shares(config, ctx)
 
 

@@ -21,8 +21,6 @@ from cortex.settings.project_detection import find_worktree, read_branch
 _TITLE_SOURCE_CHARS = 4_000
 # The episode's screen looks no further for secrets either.
 PROMPT_CHARS_MAX = 16 << 10
-# A client may write a prompt to the transcript shortly before it runs the hook.
-_HOOK_DELAY_SECONDS = 10
 # The end of a turn checks its prompt for a rewind, so only interrupted turns add up.
 _UNCHECKED_PROMPTS_MAX = 10
 _PLAN_BYTES = 1 << 20
@@ -74,7 +72,6 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
                 host=event.host,
                 client=clients.BY_NAME[event.host].title,
                 began_at=time.time(),
-                since=None if is_first else time.time() - _HOOK_DELAY_SECONDS,
                 has_secret=not is_first,
             )
             entries.append(entry)
@@ -95,7 +92,7 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
         entry.branch = read_branch(worktree)
         entry.prompted_at = time.time()
         entry.phase = "prompted"
-        entry.is_superseded = entry.is_idle = False
+        entry.is_superseded = entry.is_idle = entry.is_withdrawn = False
         if title or has_secret:  # This prompt may reveal that a word of the earlier title is a secret.
             entry.title = "" if entry.has_secret else title
             entry.title_offset = offset

@@ -41,8 +41,8 @@ class ForgottenText:
         self.lines: set[Words] = set()
         self._distinctive: set[Words] = set()
         self._short_texts: set[Words] = set()
-        self._parts = set(parts)
-        for part in self._parts:
+        self.parts = set(parts)
+        for part in self.parts:
             phrases = list_phrases(part)
             # All of a client's sessions have this line.
             if client := kept_sessions.find_client_line(part.key, part.content):
@@ -61,8 +61,8 @@ class ForgottenText:
         self._filter = text_lines.PhraseFilter(self._distinctive | self._short_texts)
 
     def select_parts(self, is_selected: Callable[[FilePart], bool]) -> ForgottenText:
-        selected = set(filter(is_selected, self._parts))
-        return self if selected == self._parts else ForgottenText(selected)
+        selected = set(filter(is_selected, self.parts))
+        return self if selected == self.parts else ForgottenText(selected)
 
     def list_distinctive(self) -> set[Words]:
         return self._distinctive
@@ -101,7 +101,7 @@ class ForgottenText:
             if any(reach.includes(one.project) and self.occurs_in(one.part.read_quote()) for one in revisions):
                 holders.add(fact_id)
         # Other text is removed from the turns, so only the repetitions of a turn remain there.
-        if any(part.is_turn for part in self._parts):
+        if any(part.is_turn for part in self.parts):
             of_turns = self.select_parts(lambda part: part.is_turn)
             holders.update(of_turns.find_turns(tx, None, excluded))
         return sorted(holders.difference(excluded))

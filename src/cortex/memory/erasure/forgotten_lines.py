@@ -17,17 +17,22 @@ A chat message with the caller's id leaves one hash of its project, thread, id a
 """
 
 import re
+import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 from msgspec import structs
 
+from cortex.base import times
+from cortex.base.sentences import split_sentences
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import HELD_BACK, SOURCE_ERASED
-from cortex.memory.erasure import forgotten_quotes, record_values
+from cortex.memory.erasure import record_values
+from cortex.memory.erasure.erasure import is_forgotten
+from cortex.memory.erasure.forgotten_phrases import QUOTE_OPENING_WORDS, KeyedLines
 from cortex.memory.facts import file_parts, lookup, team, text_lines
 from cortex.memory.facts.application_data import MESSAGE_ID
 from cortex.memory.facts.file_parts import FilePart, hash_words
@@ -39,10 +44,10 @@ from cortex.memory.messages.rules import identify_message
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects
 from cortex.memory.sessions import captured
-from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.versions import histories, slots
 from cortex.retrieval.index import full_text
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.ledger.node_key import NodeKey
@@ -52,6 +57,10 @@ _QUOTE_WORDS_MIN = 6
 _RARE_VALUE_MAX = 20
 # A client's flag for a private fact whose shared fact was dismissed on the server.
 _DISMISSED = b"dismissed"
+# A flag for a fact whose hashes are only for imports, because withdrawal records cover the agent sessions.
+ONLY_IMPORTS = b"only imports"
+# A shorter sentence of a quote, such as "Don't do that", also occurs in unrelated prompts.
+_SENTENCE_WORDS_MIN = 5
 # The start of a message's hash. There may be millions of these, so imports do not load them.
 _MESSAGE = b"message"
 assert WITH_MESSAGE.startswith(_MESSAGE), "imports do not load these flags either"
@@ -64,6 +73,11 @@ _BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid
 # The full-text index splits and folds other scripts differently.
 _NOT_ASCII = (
     f"revision AS r WHERE r.project_id = :wanted AND {IS_NO_TURN} AND octet_length(r.content) > length(r.content)"
+)
+_UNRECORDED = (
+    "SELECT m.mark, m.fact_id, p.name, f.erased_at FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id"
+    " LEFT JOIN project AS p ON p.id = f.project_id WHERE instr(m.mark, ?) <> 1"
+    " AND m.fact_id NOT IN (SELECT fact_id FROM forgotten_part WHERE mark = ?) AND (f.id IS NULL OR f.erased_at >= ?)"
 )
 # A fact that a restore dropped has no project, so its hashes apply to every project.
 _OWNER = (
@@ -125,7 +139,8 @@ def hash_shared_entries(tx: Tx, key: NodeKey, entries: Iterable[tuple[str, Revis
     """Record where the entries of shared private facts are now. A moved entry has no fact that says so."""
     if secret := file_parts.derive_secret(key):
         for private_id, new in entries:
-            store_hashes(tx, secret, private_id, [FilePart.from_revision(new)])
+            hashes = _compute_hashes(secret, FilePart.from_revision(new))
+            tx.executemany(_INSERT, [(keyed_hash, private_id) for keyed_hash in hashes])
 
 
 def is_dismissed(fact: Fact, now: str) -> bool:
@@ -158,7 +173,30 @@ def _hash_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) 
 
 def store_hashes(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart]) -> None:
     hashes = {keyed_hash for part in set(parts) for keyed_hash in _compute_hashes(secret, part)}
-    tx.executemany(_INSERT, [(keyed_hash, fact_id) for keyed_hash in hashes])
+    tx.executemany(_INSERT, [(keyed_hash, fact_id) for keyed_hash in (*hashes, ONLY_IMPORTS)])
+
+
+def read_unrecorded(
+    databases: Sequence[Tx], key: NodeKey, names: set[str], began: float, fact_ids: Collection[str] = ()
+) -> KeyedLines:
+    """Read the hashes of the facts that were forgotten without a withdrawal record, of all or of `fact_ids`.
+
+    Release 0.4.0 wrote no records. Nor can a shared fact get one if it is forgotten elsewhere, since its text is gone.
+    """
+    hashes: dict[bytes, float] = {}
+    for tx in databases:
+        owners = defaultdict(list)
+        rows: Any = tx.execute(_UNRECORDED, (_MESSAGE, ONLY_IMPORTS, times.from_micros(int(began * 1e6))))
+        for keyed_hash, fact_id, project, erased_at in rows:
+            if (project is None or project in names or project == USER) and (fact_id in fact_ids or not fact_ids):
+                owners[fact_id, erased_at].append(keyed_hash)
+        for (fact_id, erased_at), own in owners.items():
+            shared_id = histories.find_shared_id(tx, fact_id)
+            if shared_id is None or is_forgotten(databases[-1], shared_id):
+                # A client has no record of its server's erasures, other than their hashes.
+                until = times.to_micros(erased_at) / 1e6 if erased_at else time.time()
+                hashes |= {keyed_hash: max(until, hashes.get(keyed_hash, 0)) for keyed_hash in own}
+    return KeyedLines(file_parts.derive_secret(key) or b"", hashes)
 
 
 def list_phrases(part: FilePart) -> list[Words]:
@@ -171,7 +209,10 @@ def find_by_hash(tx: Tx, secret: bytes, text: str, quote: str) -> set[str]:
     phrases = [text_lines.split_words(text), *filter(text_lines.is_distinctive, text_lines.list_phrases(text))]
     hashes = [(hash_words(secret, b"line", words),) for words in phrases]
     if text_lines.is_distinctive(words := text_lines.split_words(quote)):
-        hashes += [(hash_words(secret, b"line", words),), (forgotten_quotes.hash_quote(secret, quote),)]
+        hashes += [
+            (hash_words(secret, b"line", words),),
+            (hash_words(secret, b"quote", _split_quote(quote)[:PHRASE_WORDS_MAX]),),
+        ]
     return {str(fact_id) for (fact_id,) in tx.executemany("SELECT fact_id FROM forgotten_part WHERE mark = ?", hashes)}
 
 
@@ -181,7 +222,7 @@ def _compute_hashes(secret: bytes, part: FilePart) -> Iterator[bytes]:
     if not file_parts.is_record_key(part.key, part.meta):  # a record with another id is another record
         yield from (hash_words(secret, b"nearby", [name]) for name in _name_surroundings(part))
     if quote := part.read_quote():
-        yield from forgotten_quotes.compute_hashes(secret, quote)
+        yield from _hash_quote(secret, quote)
     phrases = list_phrases(part)
     for words in phrases:
         yield hash_words(secret, b"line", words)
@@ -190,6 +231,22 @@ def _compute_hashes(secret: bytes, part: FilePart) -> Iterator[bytes]:
     if part.is_record and len(values := record_values.collect_values(part.content)) > 1:
         yield from (hash_words(secret, b"value", words) for words in values)
         yield _hash_cells(secret, values)
+
+
+def _hash_quote(secret: bytes, quote: str) -> Iterator[bytes]:
+    sentences = map(_split_quote, split_sentences(quote))
+    for words in (
+        _split_quote(quote),
+        *(one for one in sentences if text_lines.count_words(one) >= _SENTENCE_WORDS_MIN),
+    ):
+        for start in range(0, len(words), PHRASE_WORDS_MAX):
+            piece = words[: start + PHRASE_WORDS_MAX][-PHRASE_WORDS_MAX:]
+            yield hash_words(secret, b"quote opening", piece[:QUOTE_OPENING_WORDS])
+            yield hash_words(secret, b"quote", piece)
+
+
+def _split_quote(text: str) -> Words:
+    return tuple(word for token in re.findall(r"[^\s“”]+", text) for word in text_lines.split_words(token))
 
 
 def _hash_cells(secret: bytes, phrases: Iterable[Words]) -> bytes:
@@ -330,18 +387,6 @@ class ForgottenLines:
         tags = [tag for tag in msgspec.json.decode(new.tags) if f"#{tag}" in rest or f"#{tag}" not in body]
         meta = _remove_from_meta(new.meta, phrases)
         return structs.replace(new, content=label + rest, tags=msgspec.json.encode(tags).decode(), meta=meta)
-
-    def mask_quotes(self, databases: Iterable[Tx], text: str, project: str) -> str:
-        """Replace the forgotten lines in a text that belongs to no file, unless a current fact has them too."""
-        lines = set()
-        for match in self._match(text, project, is_record=False) if self._projects else ():
-            is_quote = match.is_whole or text_lines.count_words(match.words) >= _QUOTE_WORDS_MIN
-            holders = (self.find_holders(tx, match.words, project) for tx in databases)
-            if is_quote and text_lines.is_distinctive(match.words) and not any(holders):
-                lines.update(match.lines)
-        for line in sorted(lines, reverse=True):
-            text = f"{text[: line.start]}{FORGOTTEN}{text[line.end :]}"
-        return text
 
     def _learn_lines(self, part: FilePart, whole: bytes, project: str) -> None:
         """Hash the lines of an entry of which an earlier Cortex version hashed only the whole text."""

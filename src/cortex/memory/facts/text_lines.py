@@ -25,11 +25,11 @@ _FILTERED_PHRASES_MAX = 50_000
 _ASCII = bytes(range(128)).decode()
 _RUN_BYTES = bytes(code if code >= len(_ASCII) or chr(code).isalnum() else ord(" ") for code in range(256))
 
-_UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
+UNSPACED = "\u0e00-\u0e7f\u3040-\u30ff\u3400-\u9fff"
 # These large ranges take milliseconds to compile, so ASCII text avoids them.
-_UNSPACED_CHARACTER = compile_lazily(f"[{_UNSPACED}]")
+_UNSPACED_CHARACTER = compile_lazily(f"[{UNSPACED}]")
 _UNSPACED_WORD_CHARS = 1.6
-_WORD_PATTERN = rf"[{_UNSPACED}]|(?:[^\W_{_UNSPACED}]+|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
+_WORD_PATTERN = rf"[{UNSPACED}]|(?:[^\W_{UNSPACED}]+|[\u0900-\u0963\u0966-\u0dff]|(?<=\d)[.,:](?=\d))+"
 _WORD = compile_lazily(_WORD_PATTERN)
 _ASCII_WORD = re.compile(r"[A-Za-z0-9]+(?:(?<=\d)[.,:]\d[A-Za-z0-9]*)*")
 # An operator is a word of its own if an operand follows. "=" and a dash count as punctuation, like a colon.

@@ -61,7 +61,7 @@ class CapturedLesson(NamedTuple):
 
 
 class SharedLesson(Struct, frozen=True):
-    """The link from a shared lesson to its episode. It holds no text, since forgetting elsewhere could not erase it."""
+    """The link from a shared lesson to its episode, which only release 0.4.0 and earlier ones used."""
 
     private_id: str
     shared_id: str
@@ -86,33 +86,6 @@ def list_captures(tx: Tx, session_key: str) -> list[str]:
         (session_key,),
     )
     return [fact_id for (fact_id,) in rows]
-
-
-def list_lessons(tx: Tx) -> list[CapturedLesson]:
-    """Return the lessons that are not forgotten, including retracted ones."""
-    rows: Any = tx.execute(_LESSONS)
-    return [CapturedLesson(*row) for row in rows]
-
-
-def is_forgotten_lesson(tx: Tx, project: str, text: str) -> bool:
-    """Check whether this lesson was forgotten in the project. Moving it to the shared database does not count."""
-    fact_id = choose_lesson_id(tx, project, text)
-    has_text = query_value(tx, "SELECT 1 FROM revision WHERE fact_id = ? AND content IS NOT NULL", (fact_id,))
-    return is_used(tx, fact_id) and not has_text and _SHARED_LESSONS.read(tx, fact_id) is None
-
-
-def list_shared_lessons(tx: Tx) -> list[SharedLesson]:
-    """Return the lessons that were moved to the shared database and have not been forgotten on this machine since."""
-    return list(_SHARED_LESSONS.read_all(tx).values())
-
-
-def add_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    _SHARED_LESSONS.write(tx, lesson.private_id, lesson)
-
-
-def remove_shared_lesson(tx: Tx, lesson: SharedLesson) -> None:
-    """Drop the record of a shared lesson. The lesson then counts as forgotten."""
-    _SHARED_LESSONS.delete(tx, lesson.private_id)
 
 
 def is_from_session(tags: list[str], key: str | None) -> bool:

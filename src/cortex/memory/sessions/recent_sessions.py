@@ -28,14 +28,6 @@ DELETES_UNDONE_TURNS = ("copilot",)
 type SessionPhase = Literal["prompted", "answered", "ended"]
 
 
-class ForgottenPhrase(Struct, frozen=True, array_like=True):
-    """A phrase's salted hash and number of words. `bucket` narrows a search, and is too short to confirm a guess."""
-
-    bucket: int
-    length: int
-    digest: bytes
-
-
 class RecentSession(Struct, kw_only=True, omit_defaults=True):
     """One session. Times are Unix seconds, and `flags` name its memory, project and agent."""
 
@@ -67,37 +59,26 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     has_secret: bool = False
     # The checksums of its prompts with a secret or private text, if its client deletes undone turns.
     sensitive_prompts: set[int] = set()
-    # Turns before this time are not handed over. They were forgotten, or `forget` could not mark them.
-    since: float | None = None
+    # True if all its turns so far are forgotten. Like the title, this only spares the hooks a look at the transcript.
+    is_withdrawn: bool = False
     # The sessions whose work it took over, oldest first.
     continues: list[str] = []
-    # What the last save found: the id of its episode, the transcript's size, and whether its plan had steps left.
-    episode: str = ""
+    # What the last save found: the transcript's size, and whether its plan had steps left.
     saved_bytes: int = 0
     has_steps_left: bool = False
     # True if a script ran it, and it changed nothing.
     is_idle: bool = False
     # True if a later session has changed files in its worktree.
     is_superseded: bool = False
-    # The phrases that were forgotten since it began, and whether there were too many to list them all.
-    forgotten: list[ForgottenPhrase] = []
+    # Only release 0.4.0 wrote these: the hashes of forgotten phrases, and the time up to which it had too many.
+    forgotten: list[tuple[int, int, bytes]] = []
     lacks_phrases: bool = False
+    since: float | None = None
     salt: bytes = b""
 
     @property
     def project(self) -> str:
         return self.flags.get("project", "")
-
-    @property
-    def is_withdrawn(self) -> bool:
-        return self.since is not None and self.since > self.prompted_at
-
-    def withdraw(self) -> None:
-        """Hand over nothing that the session has done so far. Its forgotten phrases still apply to its episode."""
-        self.since = time.time()
-        self.title = self.episode = ""
-        self.continues = []
-        self.has_steps_left = False
 
     def uses_memory(self, settings: Settings) -> bool:
         if "url" in self.flags:

@@ -51,6 +51,10 @@ async def _run_steps(stores: Stores, request: ErasureRequest) -> ForgetReceipt |
     if request.yes:
         await _mark_erased_user(stores, request.to_selector())
         await places.apply(erasure)
+    elif plan.has_sessions(stores):
+        from cortex.ops.erasure import withdrawals  # an application has no agent sessions
+
+        await withdrawals.preview(erasure)
     return report.build_bulk_receipt(erasure.outcome, request.to_selector())
 
 

@@ -25,7 +25,7 @@ from cortex.memory.subscriptions.readers import list_subscribers
 from cortex.ops.client import recent_writes
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
-from cortex.ops.erasure import commands, handovers, plan, save_queue, scrub
+from cortex.ops.erasure import commands, plan, save_queue, scrub
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import ErasureOutcome
 from cortex.ops.erasure.stores import LocalStore, ServerPart, Stores
@@ -93,14 +93,10 @@ async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
 
 
 async def _erase_facts(erasure: Erasure) -> None:
-    """Erase the planned parts in order. First read the sentences that episodes may quote, while they exist."""
-    if erasure.stores.private is not None and erasure.parts:
-        from cortex.ops.erasure import learned_quotes, lesson_quotes  # they concern only a private database
-
-        erasure.quotes = await erasure.stores.private.ctx.database.read(learned_quotes.read_quotes)
-        if erasure.deleted_project is None:  # a project's lessons and their episodes are erased together
-            erasure.lessons = await lesson_quotes.read_lessons(erasure, erasure.stores.private)
+    """Erase the planned parts in order. A turn's record comes first, because it has what only the turn knows."""
     for part in erasure.parts:
+        if part.store is erasure.stores.private:
+            await _record_withdrawals(erasure)
         try:
             await erasure.erase_part(part)
         except NotFound:
@@ -184,28 +180,27 @@ async def _hold_back_server_text(erasure: Erasure) -> None:
         part.entries = []
 
 
-async def _remove_lesson_quotes(erasure: Erasure) -> None:
-    """Replace each episode that quotes a forgotten lesson, in either store, by a copy without the quote."""
+async def _record_withdrawals(erasure: Erasure) -> None:
+    """Record what is taken back from the agent sessions, whose transcripts may be read again."""
+    if erasure.began_at and plan.has_sessions(erasure.stores):
+        from cortex.ops.erasure import withdrawals  # an application has no agent sessions
+
+        await withdrawals.record(erasure)
+
+
+async def _settle_withdrawals(erasure: Erasure) -> None:
+    """Erase or mask what the records cover: turns, the facts that came from them, episodes, queued saves and titles."""
     if erasure.stores.private is not None:
-        from cortex.ops.erasure import lesson_quotes  # it concerns only a private database
+        from cortex.ops.erasure import withdrawals  # the records are in the private database
 
-        await lesson_quotes.remove_quotes(erasure, erasure.stores.private)
-
-
-async def _remove_learned_quotes(erasure: Erasure) -> None:
-    """Remove the words from which a forgotten fact was learned from this machine's episodes and candidates."""
-    if erasure.stores.private is not None:
-        from cortex.ops.erasure import learned_quotes  # it concerns only a private database
-
-        await learned_quotes.remove_quotes(erasure, erasure.stores.private)
+        await withdrawals.settle_erasure(erasure)
 
 
-async def _clean_conversations(erasure: Erasure) -> None:
-    """Replace each kept turn that quotes the erased text by a copy without the quote."""
-    if erasure.stores.private is not None:
-        from cortex.ops.erasure import conversations  # they are kept only in a private database
+async def _clean_server_episodes(erasure: Erasure) -> None:
+    if erasure.recorded:
+        from cortex.ops.erasure import withdrawals  # it is loaded by now
 
-        await conversations.remove_forgotten_text(erasure, erasure.stores.private)
+        await withdrawals.clean_server_episodes(erasure)
 
 
 async def _clean_save_queue(erasure: Erasure) -> None:
@@ -219,11 +214,6 @@ async def _clean_save_queue(erasure: Erasure) -> None:
             projects = projects | {client.caller.alias or client.caller.project}
         left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, projects)
         erasure.outcome.files_left += [path for path in left if path not in erasure.outcome.files_left]
-
-
-async def _clean_recent_sessions(erasure: Erasure) -> None:
-    """Keep the text out of the hand-overs of this machine's agent sessions."""
-    await asyncio.to_thread(handovers.clean_sessions, erasure)
 
 
 async def _remove_recent_writes(erasure: Erasure) -> None:
@@ -331,6 +321,7 @@ async def _name_postgres_files(erasure: Erasure) -> None:
 # These need the erased text, which a crash would lose. They run at once, and again for the parts that are found later.
 _PLACES_BY_TEXT = (
     Place(_hold_back_server_text, on_postgres=False),
+    Place(_record_withdrawals, on_postgres=False),
     Place(_clean_save_queue, files=("save queue",), on_postgres=False),
 )
 # In order. The places that erase further facts come before those that clean up after all of them.
@@ -340,12 +331,10 @@ PLACES = (
     Place(_erase_linked, may_wait=True, on_postgres=False),
     Place(_erase_uploads, may_wait=True, on_postgres=False),
     Place(_erase_local_copies, on_postgres=False),
-    Place(_remove_lesson_quotes, may_wait=True, on_postgres=False),
-    Place(_remove_learned_quotes, may_wait=True, on_postgres=False),
     *_PLACES_BY_TEXT,
-    Place(_clean_recent_sessions, files=("recent sessions",), by_id=True, on_postgres=False),
-    # A save that runs meanwhile either sees the hashes of the place before, or has stored its turns by now.
-    Place(_clean_conversations, on_postgres=False),
+    # A save that runs meanwhile has stored its text by now, or sees the records afterwards and settles them itself.
+    Place(_settle_withdrawals, files=("recent sessions",), on_postgres=False),
+    Place(_clean_server_episodes, may_wait=True, on_postgres=False),
     Place(_remove_recent_writes, files=("recent writes",), on_postgres=False),
     Place(_clean_followed_state, files=("followed state",), by_id=True, on_postgres=False),
     Place(_clean_vote_receipts, files=("vote receipts",), by_id=True, on_postgres=False),

@@ -1,21 +1,22 @@
 """Plans an erasure: which facts of which stores it covers, and in what order. Planning changes nothing."""
 
 import asyncio
+import os
 import sys
 from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 
 from msgspec import Struct, field, structs
 
+from cortex.base import times
+from cortex.base.system.client_folders import locate_client_folders
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.erasure.withdrawal_records import Record
 from cortex.memory.facts import lookup
-from cortex.memory.sessions import recent_sessions
-from cortex.memory.sessions.captured import CapturedLesson, SharedLesson
-from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.memory.sessions import turns
 from cortex.memory.versions import histories, moves
 from cortex.ops.erasure import report
 from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
@@ -24,7 +25,10 @@ from cortex.ops.facts import private_ids, selection, server_facts
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node_state.code_files import list_workspace_names
-from cortex.settings.project_detection import USER, check_name
+from cortex.settings.project_detection import USER, check_name, find_user_home
+
+# The folders in which the clients keep their transcripts.
+_TRANSCRIPTS = {"claude": "projects", "codex": "sessions", "copilot": "session-state", "gemini": "tmp"}
 
 
 class Erasure(Struct):
@@ -37,15 +41,19 @@ class Erasure(Struct):
     deleted_project: str | None = None
     # The project that loses all its facts.
     emptied_project: str | None = None
-    # The text by which the facts were selected.
+    # The text by which the facts were selected, unless another filter narrows it.
     containing: str | None = None
     # False if the shared database is left to a later sweep. The others have one user, and are scrubbed at once.
     waits: bool = True
-    # What episodes may quote: the lessons (with the link of a shared one), and the quotes of learned facts by id.
-    lessons: dict[CapturedLesson, SharedLesson | None] = {}
-    quotes: dict[str, str] | None = None
-    # The shared lessons that another machine has forgotten.
-    forgotten_lessons: list[SharedLesson] = []
+    # The time of the plan, the agent session that a thread names, and the project of its records (`user` for all).
+    began_at: str = ""
+    session_id: str | None = None
+    project: str = USER
+    # The withdrawal records that it wrote, and the parts that they are for.
+    recorded: list[Record] = []
+    recorded_parts: list[Part] | None = None
+    # The position after which records are applied again, although they were settled.
+    settles_after: int | None = None
     # The parts that are erased, including those that a place added.
     done: list[Part] = []
     outcome: report.ErasureOutcome = field(default_factory=report.ErasureOutcome)
@@ -56,6 +64,7 @@ class Erasure(Struct):
 
 
 async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
+    began_at = stores.local[0].ctx.now() if stores.local else times.now()
     if isinstance(request, ForgetFact):
         erasure = Erasure(stores, await _plan_statement(stores, request.id))
         if isinstance(named := erasure.parts[0], ServerPart):
@@ -68,11 +77,19 @@ async def make_plan(stores: Stores, request: ErasureRequest) -> Erasure:
     for part in erasure.parts:
         await find_copies(erasure, part)
     await _find_delivered(erasure)
-    if stores.private is not None:
-        from cortex.ops.erasure import session_parts  # conversations are kept only in a private database
-
-        erasure.parts += await session_parts.plan_sessions(stores, stores.private, erasure.parts, erasure.outcome)
+    erasure.began_at = began_at
     return erasure
+
+
+def has_sessions(stores: Stores) -> bool:
+    """Check whether the caller may have agent sessions. For anyone else, an erasure creates no private database."""
+    if not stores.is_owner or stores.is_postgres or any(one.ctx.caller.grant.is_user_view for one in stores.local):
+        return False
+    if stores.private is not None or os.access(stores.settings.home / "hooks", os.F_OK):
+        return True
+    home = find_user_home()
+    folders = locate_client_folders(home) if home else {}
+    return any(os.access(f"{folders[name]}/{_TRANSCRIPTS[name]}", os.F_OK) for name in _TRANSCRIPTS.keys() & folders)
 
 
 async def _find_delivered(erasure: Erasure) -> None:
@@ -106,10 +123,8 @@ async def _plan_bulk(stores: Stores, request: BulkErasure) -> Erasure:
         ctx = stores.local[0].ctx
         project = check_name(selector.project or ctx.caller.project)
         outcome.workspaces = await asyncio.to_thread(list_workspace_names, ctx.settings, project)
-    if (selector.whole_project or selector.containing) and stores.is_owner and not stores.is_postgres:
-        erasure.containing = selector.containing
-        erasure.emptied_project = _name_project(stores, selector) if selector.whole_project else None
-        outcome.sessions = await asyncio.to_thread(_select_sessions, stores, selector)
+    if not selector.ids and has_sessions(stores):
+        _select_sessions(erasure, selector)
     hint = report.advise_on_empty_project(outcome)
     targets = await _split_request(stores, request)
     is_private = all(store is stores.private for store, _ in targets)
@@ -173,23 +188,20 @@ def _name_project(stores: Stores, selector: selection.FactSelector) -> str:
     return selector.project or caller.project
 
 
-def _select_sessions(stores: Stores, selector: selection.FactSelector) -> list[str]:
-    """Select the recent agent sessions too, because one that was just cut off has no episode to select."""
-    return [
-        entry.session
-        for entry in recent_sessions.read_sessions(stores.settings.home)
-        if entry.uses_memory(stores.settings)
-        and (selector.all_projects or entry.project == _name_project(stores, selector))
-        and not entry.is_withdrawn
-        and (selector.whole_project or _mentions(entry, str(selector.containing)))
-    ]
-
-
-def _mentions(entry: RecentSession, text: str) -> bool:
-    """Check whether a session's title or one of its files has a text, in any case."""
-    from cortex.sessions.transcripts import files  # few erasures select by text
-
-    return text.casefold() in entry.title.casefold() or files.contains_text(Path(entry.transcript), text)
+def _select_sessions(erasure: Erasure, selector: selection.FactSelector) -> None:
+    """A project, a text or a thread also selects from the transcripts, whether or not a fact matches."""
+    if not selector.all_projects:
+        erasure.project = _name_project(erasure.stores, selector)
+    labels = (selector.tags, selector.source, selector.types, selector.meta, selector.agent)
+    if selector.whole_project:
+        erasure.emptied_project = erasure.project
+    elif any((*labels, selector.since, selector.until)):
+        return
+    elif selector.thread is None:
+        erasure.containing = selector.containing
+    elif selector.containing is None and selector.thread.startswith(turns.THREAD_PREFIX):
+        erasure.session_id = selector.thread.removeprefix(turns.THREAD_PREFIX)
+    erasure.outcome.withdraws = bool(erasure.emptied_project or erasure.containing or erasure.session_id)
 
 
 async def _split_request(stores: Stores, request: BulkErasure) -> list[tuple[Store, BulkErasure]]:

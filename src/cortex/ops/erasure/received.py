@@ -8,18 +8,17 @@ from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
-from cortex.memory.erasure import erasure, forgotten_lines
+from cortex.memory.erasure import erasure, forgotten_lines, withdrawal_records
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.learned.messages import list_outdated_ids
 from cortex.memory.learned.source_messages import list_deleted_elsewhere
-from cortex.memory.sessions import captured
 from cortex.memory.state_records import DEVICES
 from cortex.memory.versions import histories, moves, versions
 from cortex.ops.context import Context
 from cortex.ops.erasure import commands, places
 from cortex.ops.erasure.plan import Erasure
 from cortex.ops.erasure.report import ErasureOutcome, describe_moved_source
-from cortex.ops.erasure.stores import LocalStore, ServerStore, Stores
+from cortex.ops.erasure.stores import LocalStore, Stores
 from cortex.ops.facts.hiding import hide_sources
 from cortex.ops.facts.read import ReadHistory
 
@@ -47,12 +46,36 @@ async def erase_move_sources(ctx: Context, fact_ids: Sequence[str]) -> list[str]
     return list(describe_moved_source(outcome))
 
 
-async def remove_synced_quotes(ctx: Context) -> None:
-    """Clean all places after a sync erased facts, because one may be a shared lesson or learned fact of this user."""
+async def settle(ctx: Context, *, after: int | None = None) -> None:
+    """Erase what the withdrawal records after a position cover. By default, those that no call has completed.
+
+    `ctx` is that of the shared database. With that of the private one, only that database is cleaned.
+    """
+    stores = Stores(ctx.settings, LocalStore(ctx))
+    if ctx.settings.is_private_file:
+        stores.private = stores.local[0]
+    elif ctx.private.exists():
+        stores.private = LocalStore(await ctx.private.open())
+    await places.apply(Erasure(stores, settles_after=after))
+
+
+async def settle_synced(ctx: Context) -> None:
+    """Settle after a sync erased facts, because one may be a shared lesson or learned fact of this user."""
     private = await ctx.private.open()
-    links = await private.database.read(captured.list_shared_lessons)
-    forgotten = await ctx.database.read(lambda tx: [link for link in links if is_forgotten(tx, link.shared_id)])
-    await places.apply(Erasure(Stores(ctx.settings, LocalStore(ctx), LocalStore(private)), forgotten_lessons=forgotten))
+
+    def select_forgotten(tx: Tx, fact_ids: list[str]) -> list[str]:
+        return [one for one in fact_ids if is_forgotten(tx, one) and not moves.is_erased_source(tx, one)]
+
+    shared_ids = await private.database.read(list_hashed_shares)
+    for shared_id in await ctx.database.read(partial(select_forgotten, fact_ids=shared_ids)):
+        await commands.close_share(private, shared_id)
+    await settle(ctx)
+
+
+def list_hashed_shares(tx: Tx) -> list[str]:
+    """List the shared facts whose private versions have left the hashes of their lines."""
+    rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
+    return list(filter(None, {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}))
 
 
 async def remove_versions(ctx: Context, erased: Sequence[str], ended: Sequence[str]) -> int:
@@ -104,19 +127,12 @@ def _list_missed_copies(tx: Tx, fact_ids: Collection[str]) -> tuple[str, ...]:
 
 async def check_shares(ctx: Context, ask: Run) -> None:
     """Ask a server which shared facts were forgotten or dismissed, so that no edit or episode keeps their text."""
-
-    def read(tx: Tx) -> set[str | None]:
-        rows = tx.execute("SELECT DISTINCT fact_id FROM forgotten_part").fetchall()
-        return {histories.find_shared_id(tx, str(fact_id)) for (fact_id,) in rows}
-
-    lessons = {link.shared_id: link for link in await ctx.database.read(captured.list_shared_lessons)}
-    shared_ids = list(filter(None, lessons.keys() | await ctx.database.read(read)))
+    shared_ids = await ctx.database.read(list_hashed_shares)
     try:
         current = await _find_current(ask, shared_ids)
     except CortexError:  # Private imports work while the server is down.
         return
     dismissed = dict.fromkeys(current, False)
-    forgotten = set()
     for shared_id in set(shared_ids) - current:
         try:
             history = await ask(ReadHistory(id=shared_id))
@@ -127,12 +143,10 @@ async def check_shares(ctx: Context, ask: Run) -> None:
         except NotFound as error:
             if error.reason == "forgotten":  # rather than unknown to this server or API key
                 await commands.close_share(ctx, shared_id)
-                forgotten.add(shared_id)
         except CortexError:
             break
-    if forgotten:
-        stores = Stores(ctx.settings, ServerStore(ask, ctx.settings), LocalStore(ctx))
-        await places.apply(Erasure(stores, forgotten_lessons=[lessons[one] for one in forgotten & lessons.keys()]))
+    if await ctx.database.read(lambda tx: withdrawal_records.read_position(tx) > withdrawal_records.read_settled(tx)):
+        await settle(ctx)
     if dismissed:
         await ctx.database.write(partial(forgotten_lines.record_dismissed_shares, dismissed=dismissed))
 

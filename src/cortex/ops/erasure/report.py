@@ -1,10 +1,11 @@
 """The outcome of an erasure, and the receipt that is built from it. No other step writes a receipt's sentences."""
 
 import shlex
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import chain
 from pathlib import Path
-from typing import Literal, NamedTuple
+from typing import Literal
 
 from msgspec import Struct, structs
 
@@ -14,7 +15,8 @@ from cortex.errors import CortexError
 from cortex.memory.erasure.erasure_plan import ErasurePlan
 from cortex.memory.facts import team
 from cortex.memory.learned.source_messages import describe_hidden
-from cortex.memory.model import ForgetReceipt
+from cortex.memory.model import Fact, ForgetReceipt
+from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.ops.erasure.requests import ForgottenFacts
 from cortex.ops.facts.commands import Erased
 from cortex.ops.facts.selection import FactSelector, SelectedFacts, combine_previews
@@ -26,7 +28,6 @@ NAMED_MAX = 20
 
 # Something that an erasure could not clean or check.
 type Gap = Literal[
-    "truncated prompt",
     "server episodes",
     "server backups",
     "followed state",
@@ -38,7 +39,6 @@ type Gap = Literal[
     "postgres",
 ]
 _GAPS: dict[Gap, str] = {
-    "truncated prompt": "The session's saved prompt may still end in the first words of the quote.",
     "server episodes": "The server's episodes were not searched, and an answer in one may repeat your words.",
     "server backups": (
         "The server's own backups or .bak files may still contain the text: `cortex doctor` there names them."
@@ -53,22 +53,23 @@ _GAPS: dict[Gap, str] = {
     "postgres": "PostgreSQL keeps erased text in its files and write-ahead log until it reuses the space.",
 }
 # A step whose error is reported in the receipt instead of being raised.
-type FailedStep = Literal["search", "hashes", "activity", "upload"]
+type FailedStep = Literal["search", "hashes", "withdrawals", "activity", "upload"]
 _ERRORS: dict[FailedStep, str] = {
     "search": "The other database could not be searched for the text: {}.",
     "upload": "The server did not erase the uploaded fact: {}.",
     "hashes": "A private import on this machine may store the text again: {}.",
+    "withdrawals": "Cortex may read the text again from a client's transcript: {}.",
     "activity": "This machine's activity record may still contain fact ids ({}). Run `cortex activity` to clear them.",
 }
-
-
-class RemovedQuote(NamedTuple):
-    """A fact that was erased because it quoted forgotten text, and the id of its clean copy."""
-
-    id: str
-    holder: Literal["episode", "candidate"]
-    quoted: Literal["lesson", "prompt"]
-    replacement: str | None = None
+# Why a fact stays, although it came from a forgotten turn or has its text.
+type Reason = Literal["shared", "pinned", "edited", "restated", "repeats"]
+_REASONS: dict[Reason, str] = {
+    "shared": "Not erased, because you shared it",
+    "pinned": "Not erased, because it is pinned",
+    "edited": "Not erased, because it was edited by hand",
+    "restated": "Not erased, because another turn states it too",
+    "repeats": "Other turns repeat some of the text, and are not erased",
+}
 
 
 class ErasureOutcome(Struct):
@@ -93,13 +94,16 @@ class ErasureOutcome(Struct):
     # The other facts that were erased with them.
     patterns: list[str] = []
     quoting: list[str] = []
-    removed_quotes: list[RemovedQuote] = []
-    # The kept turns of the erased episodes, the episodes of the erased turns, and the turns that lost a quote.
-    session_turns: list[str] = []
-    session_episodes: list[str] = []
+    derived: list[Fact] = []
+    # The turns and episodes that would lose a sentence, the turns that did, and the ids of the episodes' clean copies.
+    masked: list[Fact] = []
     cleaned_turns: list[str] = []
-    # The ids of the agent sessions that lose a kept turn, and so their hand-over.
-    withdrawn_sessions: set[str] = set()
+    replaced: dict[str, str | None] = {}
+    # Whether the selection also applies to agent sessions, and whether a transcript may have the erased text.
+    withdraws: bool = False
+    has_transcripts: bool = False
+    # The threads of the sessions whose episodes were selected.
+    threads: list[str] = []
 
     # What remains. `copies` may include facts that a later step erased.
     copies: list[str] = []
@@ -108,8 +112,7 @@ class ErasureOutcome(Struct):
     replica_folders: list[str] = []
     backups: list[KeptCopy] = []
     workspaces: list[str] = []
-    # The ids of the recent agent sessions that the selection covers, whether or not they have an episode yet.
-    sessions: list[str] = []
+    spared: dict[str, Reason] = {}
     # The ids of uploaded facts by server URL. An interrupted upload has left none.
     uploads_left: dict[str, list[str]] = {}
     # The matching `user` facts in the shared database, which may be anyone's.
@@ -172,9 +175,12 @@ def build_receipt(outcome: ErasureOutcome) -> ForgetReceipt:
 def build_bulk_receipt(outcome: ErasureOutcome, selector: FactSelector) -> ForgottenFacts:
     total = combine_previews(outcome.selections)
     if selector.yes:
-        receipt = ForgottenFacts(state=outcome.state, facts=total.facts, digest=total.digest)
+        receipt = ForgottenFacts(
+            state=outcome.state, facts=total.facts, digest=total.digest, withdraws=outcome.withdraws
+        )
         return _fill(receipt, outcome, _describe_erasure(outcome))
     preview = ForgottenFacts(state="preview", facts=total.facts, digest=total.digest, newest=total.newest)
+    preview = structs.replace(preview, derived=outcome.derived, masked=outcome.masked, withdraws=outcome.withdraws)
     return _fill(preview, outcome, _describe_preview(outcome, selector))
 
 
@@ -207,7 +213,7 @@ def _fill[R: (ForgetReceipt, ForgottenFacts)](result: R, outcome: ErasureOutcome
         unscrubbed=outcome.unscrubbed + sum(receipt.unscrubbed for receipt in servers),
         erased=_merge(outcome.erased),
         kept=_merge(*(source.kept for source in sources)),
-        copies=_drop_erased(outcome, _merge(*(receipt.copies for receipt in servers), outcome.copies)),
+        copies=_drop_erased(outcome, _merge(*(receipt.copies for receipt in servers), outcome.copies, outcome.spared)),
         messages=_merge(outcome.hidden_messages, *(receipt.messages for receipt in servers)),
         files=_merge(*(source.files for source in sources)),
     )
@@ -220,17 +226,23 @@ def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterat
     yield from _describe_plans(outcome, "This includes")
     yield from (selected.note for selected in outcome.selections)
     yield from outcome.unselected
-    if outcome.sessions:
-        sessions = format_count(len(outcome.sessions), "recent agent session")
-        yield f"Confirming, or passing --yes, also ends the hand-over of {sessions}."
+    if outcome.withdraws:
+        yield "Confirming, or passing --yes, also keeps it out of whatever Cortex reads from agent sessions so far."
 
 
 def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
-    yield from map(_describe_quote, outcome.removed_quotes)
+    kinds: dict[str, list[str]] = defaultdict(list)
+    for fact in outcome.derived:
+        kinds[_name_kind(fact)].append(fact.id)
+    if named := [f"{format_count(len(own), kind)} ({_format_ids(own)})" for kind, own in kinds.items()]:
+        yield f"Also erased: {', '.join(named)}."
+    for old_id, new_id in outcome.replaced.items():
+        result = f"replaced by {shorten_id(new_id)}, which does not" if new_id else "erased"
+        yield f"The episode {shorten_id(old_id)} quoted the text, so it was {result}."
     if outcome.cleaned_turns:
         yield f"Removed the text from {format_count(len(outcome.cleaned_turns), 'turn')} of kept conversations."
-    if outcome.sessions:
-        yield f"Ended the hand-over of {format_count(len(outcome.sessions), 'recent agent session')}."
+    if outcome.has_transcripts:
+        yield "A client's own transcript keeps whatever it has of the text, but Cortex no longer reads it there."
     yield from _describe_peers(outcome)
     if outcome.patterns:
         patterns = format_count(len(set(outcome.patterns)), "pattern")
@@ -245,7 +257,7 @@ def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
     yield from _describe_traces(outcome)
     yield from _describe_server(outcome)
     if (outcome.erased or outcome.is_repeated) and not outcome.server_receipts:  # a server's note says this
-        yield "Earlier backups, exports and copies still contain the text."
+        yield "Earlier backups and exports still contain the text."
 
 
 def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
@@ -254,10 +266,6 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
         yield f"This includes its shared or private versions ({_format_ids(outcome.linked)})."
     if versions := sorted(set(outcome.versions)):
         yield f"{verb} {format_count(len(versions), 'other version')} ({_format_ids(versions)})."
-    if outcome.session_turns:
-        yield f"{verb} the kept conversation of each session ({format_count(len(outcome.session_turns), 'turn')})."
-    if outcome.session_episodes:
-        yield f"{verb} the episode of each session, which quotes its turns ({_format_ids(outcome.session_episodes)})."
     if kept := _merge(*(plan.kept for plan in plans)):
         yield f"Versions without the forgotten lines are kept: {_format_ids(kept)}."
     if files := _merge(*(plan.files for plan in plans)):
@@ -273,7 +281,16 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
         )
     if any(plan.has_hidden_spared for plan in plans):
         yield "A fact was moved to a project that you cannot access, and is kept there."
-    if copies := _drop_erased(outcome, outcome.copies):
+    yield from _describe_copies(outcome)
+
+
+def _describe_copies(outcome: ErasureOutcome) -> Iterator[str]:
+    for thread in outcome.threads:
+        yield f"The episode's session is not forgotten: to forget it too, run `cortex forget --thread {thread}`."
+    for reason, sentence in _REASONS.items():
+        if spared := _drop_erased(outcome, [fact_id for fact_id, own in outcome.spared.items() if own == reason]):
+            yield f"{sentence}: {_format_ids(spared)}."
+    if copies := _drop_erased(outcome, [fact_id for fact_id in outcome.copies if fact_id not in outcome.spared]):
         yield f"Other facts still contain some of the text, and are not erased: {_format_ids(copies)}."
 
 
@@ -309,13 +326,13 @@ def _describe_server(outcome: ErasureOutcome) -> Iterator[str]:
         yield from (f"As for the quote: {each.note}" for each in outcome.quote_receipts if each.state == "erased")
 
 
-def _describe_quote(quote: RemovedQuote) -> str:
-    reason = f"{shorten_id(quote.id)} quoted {'the lesson' if quote.quoted == 'lesson' else 'your words'}"
-    if quote.holder == "candidate":
-        return f"The candidate {reason}, so it was erased."
-    if quote.replacement is None:
-        return f"The retracted episode {reason}, so it was erased."
-    return f"The episode {reason}, so it was replaced by {shorten_id(quote.replacement)}, which does not."
+def _name_kind(fact: Fact) -> str:
+    if fact.thread is not None:
+        return "turn" if fact.type == turns.TYPE else "imported message"
+    if kept_sessions.is_saved_session(fact.type, fact.key):
+        return "episode"
+    names = {captured.RULE_TAG: "rule", captured.CANDIDATE_TAG: "candidate", captured.LESSON_TAG: "lesson"}
+    return next((names[tag] for tag in fact.tags if tag in names), "learned fact")
 
 
 def _describe_peers(outcome: ErasureOutcome) -> Iterator[str]:
@@ -355,7 +372,8 @@ def _describe_remains(outcome: ErasureOutcome) -> Iterator[str]:
 
 
 def _drop_erased(outcome: ErasureOutcome, fact_ids: list[str]) -> list[str]:
-    erased = {*outcome.erased, *outcome.patterns, *outcome.quoting, *outcome.session_turns, *outcome.session_episodes}
+    erased = {*outcome.erased, *outcome.patterns, *outcome.quoting, *outcome.cleaned_turns}
+    erased.update(fact.id for fact in (*outcome.derived, *outcome.masked))
     return [fact_id for fact_id in fact_ids if fact_id not in erased]
 
 

@@ -35,6 +35,11 @@ class ForgottenFacts(Result, frozen=True, kw_only=True):
     servers_left: ServersLeft = []
     unscrubbed: Unscrubbed = 0
     messages: HiddenMessages = []
+    derived: Annotated[
+        list[Fact], Meta(description="In a preview, the rules, lessons, episodes and other copies that are erased too.")
+    ] = []
+    masked: Annotated[list[Fact], Meta(description="In a preview, the turns and episodes that lose a sentence.")] = []
+    withdraws: Annotated[bool, Meta(description="The selection also applies to agent sessions so far.")] = False
     file_versions: Annotated[list[str], Meta(description="Files whose recorded versions are selected too.")] = []
     file_versions_left: Annotated[
         list[str], Meta(description="Current files of forks and snapshots, and damaged workspaces, which are spared.")

@@ -2,11 +2,14 @@
 
 import json
 import re
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
+from cortex.base import times
 from cortex.base.system import files
 from cortex.errors import Unavailable
 from cortex.memory.erasure.erasure_plan import ForgottenText
@@ -46,9 +49,29 @@ def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -
     left = []
     for path in list_entries(settings):
         try:
-            _clean_queue_entry(settings, path, text, projects)
+            _clean_queue_entry(settings, path, partial(_remove_text, forgotten=text, projects=projects))
             if _has_text(path, text):
                 left.append(path)
+        except FileNotFoundError:
+            continue
+        except OSError, Unavailable:
+            left.append(path)
+    return left
+
+
+def withdraw_entries(settings: Settings, clean: Callable[[str, str, str, float], str]) -> list[Path]:
+    """Pass each queued text to `clean`, with its session, project and time. Return the files that failed."""
+
+    def clean_text(entry: dict[str, Any], text: str) -> str:
+        # A session's texts are those of a turn that began before it was queued.
+        at = times.to_micros(entry["at"]) / 1e6 if entry.get("at") and "text" in entry else 0
+        cleaned = clean(text, entry.get("session", ""), entry.get("flags", {}).get("project", ""), at)
+        return "" if "text" in entry and cleaned != text else cleaned
+
+    left = []
+    for path in list_entries(settings):
+        try:
+            _clean_queue_entry(settings, path, clean_text)
         except FileNotFoundError:
             continue
         except OSError, Unavailable:
@@ -63,8 +86,8 @@ def _has_text(path: Path, text: ForgottenText) -> bool:
     return any(map(text.occurs_in, {content, unescaped}))
 
 
-def _clean_queue_entry(settings: Settings, path: Path, text: ForgottenText, projects: set[str]) -> None:
-    """Remove the forgotten sentences from a rule or session that waits to be saved to the same project."""
+def _clean_queue_entry(settings: Settings, path: Path, clean: Callable[[dict[str, Any], str], str]) -> None:
+    """Clean the texts of a rule or session that waits to be saved to the same memory."""
     if path.suffix != ".json":  # another process is saving it
         return
     try:
@@ -73,16 +96,18 @@ def _clean_queue_entry(settings: Settings, path: Path, text: ForgottenText, proj
         return
     flags = entry.get("flags", {})
     database = str(state_files.locate_shared_database(settings))
-    if flags.get("db", database) != database or projects.isdisjoint((flags.get("project"), USER)):
+    if flags.get("db", database) != database:
         return
-    cleaned = entry | {name: _remove_text(entry[name], text) for name in entry.keys() & {"text", "prompt", "answer"}}
+    cleaned = entry | {name: clean(entry, entry[name]) for name in entry.keys() & {"text", "prompt", "answer"}}
     if cleaned.get("text") == "":
         path.unlink()
     elif cleaned != entry:
         files.replace_atomically(path, msgspec.json.encode(cleaned))
 
 
-def _remove_text(text: str, forgotten: ForgottenText) -> str:
+def _remove_text(entry: dict[str, Any], text: str, forgotten: ForgottenText, projects: set[str]) -> str:
+    if projects.isdisjoint((entry.get("flags", {}).get("project"), USER)):
+        return text
     sentences = filter(None, text_lines.split_sentences(text))
     lines = [line for one in sentences if forgotten.occurs_in(text[one[0].start : one[-1].end]) for line in one]
     return text_lines.remove_lines(text, lines) if lines else text

@@ -310,7 +310,8 @@ class Stores(Struct):
 
     @property
     def local(self) -> list[LocalStore]:
-        return [store for store in (self.shared, self.private, self.copies) if isinstance(store, LocalStore)]
+        stores = dict.fromkeys((self.shared, self.private, self.copies))
+        return [store for store in stores if isinstance(store, LocalStore)]
 
     @property
     def is_postgres(self) -> bool:

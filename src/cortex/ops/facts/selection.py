@@ -198,7 +198,7 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
     filters = selector.to_filters(ctx, projects)
     if not believed_only:  # a turn can be forgotten, but not retracted
-        filters = filters.admit_turns()
+        filters = filters.admit_turns().admit_rewound()
 
     def read(tx: Tx) -> list[str]:
         named = ids

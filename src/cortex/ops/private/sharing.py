@@ -93,7 +93,6 @@ async def share_facts(both: BothFiles, request: SharePrivate) -> SharedFacts:
             is_pinned, notes = await _copy_pin(both, fact, stored)
             await _copy_decisions(both, fact, stored.id)
             await both.ctx.database.write(partial(carry_protection, private=fact, shared=stored))
-            await _record_lesson_link(both, fact, stored.id)
             await _link_replaced(both, fact, stored.id)
             await erase_private(both.ctx, fact, stored.id)
         except CortexError as error:
@@ -155,7 +154,10 @@ async def erase_private(ctx: Context, fact: Fact, shared_id: str) -> None:
 
     def store_hashes(tx: Tx) -> None:
         # These hashes hold nothing back unless the shared fact is forgotten. Until then they identify a shared entry.
-        forgotten_lines.hash_forgotten(tx, ctx.node_key, histories.list_versions(tx, fact.id))
+        version_ids = histories.list_versions(tx, fact.id)
+        forgotten_lines.hash_forgotten(tx, ctx.node_key, version_ids)
+        if not kept_sessions.is_saved_session(fact.type, fact.key):  # then they also mask the agent sessions
+            tx.executemany(forgotten_lines.DELETE_HASH, [(forgotten_lines.ONLY_IMPORTS, one) for one in version_ids])
 
     await ctx.database.write(store_hashes)
     await ctx.journal.commit(
@@ -194,19 +196,6 @@ async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
             if replacements.read_link(old) == replacements.PRIVATE and not old.retired_at and old.id != shared_id:
                 meta = {**(old.meta or {}), replacements.REPLACED_BY: shared_id}
                 await both.shared(ReviseFact(id=old.id, meta=meta, if_revision=old.revision, allow_secret=True))
-
-
-async def _record_lesson_link(both: BothFiles, fact: Fact, shared_id: str) -> None:
-    """Record which episode quotes a lesson, so that forgetting the shared fact also removes the quote.
-
-    The link has the id of the lesson's first version, because only that id identifies the quoted words.
-    """
-    database = both.ctx.database
-    lessons = {lesson.id: lesson for lesson in await database.read(captured.list_lessons)}
-    version_ids = await database.read(partial(histories.list_versions, fact_id=fact.id))
-    if first := next((lessons[one] for one in version_ids if one in lessons), None):
-        link = captured.SharedLesson(first.id, shared_id, first.session_key)
-        await database.write(partial(captured.add_shared_lesson, lesson=link))
 
 
 async def _read_shareable(both: BothFiles, name: str) -> Fact:

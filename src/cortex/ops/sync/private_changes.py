@@ -45,5 +45,5 @@ async def _remove_quotes(ctx: Context) -> None:
         if UNCHECKED_QUOTES.read(tx) == recorded_at:  # or another erasure has arrived
             UNCHECKED_QUOTES.clear(tx)
 
-    await received.remove_synced_quotes(ctx)
+    await received.settle_synced(ctx)
     await ctx.database.write(clear)

@@ -1,7 +1,7 @@
 """The actions on facts. Each reads its form, calls the operation and reports the result."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal
 
@@ -9,6 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, RevisionConflict
 from cortex.memory.model import Fact, StoredFact, WrittenFact
 from cortex.ops.erasure import operations as erasure
+from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
 from cortex.ops.facts import pin, write
 from cortex.ops.facts.pin import PinFact, UnpinFact
 from cortex.ops.facts.read import FactView, ShowFact
@@ -157,6 +158,13 @@ async def _share_with_team(request: PageRequest, fact: Fact) -> ActionResult:
 async def _retract(request: PageRequest, fact: Fact) -> ActionResult:
     retracted = await request.call(RetractFact(id=fact.id, if_revision=fact.revision))
     return _report("Retracted the fact. Its history stays.", fact, retracted.notes)
+
+
+async def preview_erasure(request: PageRequest, facts: Sequence[Fact]) -> ForgottenFacts | None:
+    """Find the copies that forgetting these facts erases or masks. Only the machine's owner has any."""
+    if request.form["action"] != "forget" or not (facts and request.context.caller.grant.is_owner):
+        return None
+    return await request.call(ForgetFacts(ids=[fact.id for fact in facts]))
 
 
 async def _forget(request: PageRequest, fact: Fact) -> ActionResult:

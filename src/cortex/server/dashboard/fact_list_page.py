@@ -166,7 +166,7 @@ async def _act_on_selection(request: PageRequest) -> Response:
         request.permit(_BULK_REMOVALS[name])
     facts, failures = await _read_selected(request, selected)
     if facts and name in _NEEDS_CONFIRMATION and "confirmed" not in request.form:
-        return _ask_to_confirm(request, facts, failures)
+        return await _ask_to_confirm(request, facts, failures)
     done = 0
     notes: list[str] = []
     if is_bulk_removal and facts:
@@ -179,7 +179,7 @@ async def _act_on_selection(request: PageRequest) -> Response:
         except CortexError as error:
             failures.append(ActionFailure(str(error), fact.id))
     if facts and not done and "reason" in request.form:
-        return _ask_to_confirm(request, facts, failures, status=400)  # preserves the reason that the user typed
+        return await _ask_to_confirm(request, facts, failures, status=400)  # preserves the reason that the user typed
     total = format_count(len(selected), "fact")
     summary = f"{_PAST_TENSE[name]} {total if done == len(selected) else f'{done} of {total}'}."
     notice = ActionNotice(summary, list(dict.fromkeys(filter(None, notes))), failures)
@@ -229,7 +229,7 @@ async def _remove_many(request: PageRequest, action: str, facts: list[Fact]) -> 
     return erased.facts, [erased.note]
 
 
-def _ask_to_confirm(
+async def _ask_to_confirm(
     request: PageRequest, facts: list[Fact], failures: list[ActionFailure], status: int = 200
 ) -> Response:
     back = rendering.build_link("facts", **_read_list_position(request))
@@ -240,5 +240,6 @@ def _ask_to_confirm(
         action=request.form["action"],
         facts=fact_display.hide_all_prompts(request, facts),
         failures=failures,
+        preview=await fact_actions.preview_erasure(request, facts),
         back=back,
     )

@@ -163,7 +163,13 @@ async def act(request: PageRequest) -> Response:
             back = rendering.build_link("facts", fact.id, project=request.project)
             facts = [fact_display.hide_prompts(request, fact)]
             return rendering.render_page(
-                "confirm.html", request=request, action="forget", facts=facts, failures=[], back=back
+                "confirm.html",
+                request=request,
+                action="forget",
+                facts=facts,
+                failures=[],
+                back=back,
+                preview=await fact_actions.preview_erasure(request, facts),
             )
         result = await action.run(request, fact)
     except CortexError as error:

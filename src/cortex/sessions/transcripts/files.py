@@ -1,20 +1,15 @@
 """Finds the files of a session, which its client may have moved or split."""
 
 import os
-from contextlib import suppress
 from fnmatch import fnmatch
 from pathlib import Path
 
-import msgspec
-
 from cortex.base.system.files import read_start
-from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.clients.adapter import ListFolder, SessionPart
 
 UNRECOGNIZED = "its format is not recognized"
 _MARKER_BYTES_MAX = 16 << 10
-_SEARCHED_LINE_BYTES = 16 << 20
 
 
 def list_folder(folder: Path, pattern: str) -> list[Path]:
@@ -44,15 +39,3 @@ def find_folder(path: Path) -> str:
     markers = (adapter.locate_folder_marker(path) for adapter in ADAPTERS.values())
     marker = next((marker for marker in markers if marker and marker.is_file()), None)
     return os.fsdecode(read_start(marker, _MARKER_BYTES_MAX)).strip() if marker else ""
-
-
-def contains_text(path: Path, text: str) -> bool:
-    """Check whether any file of a transcript's session has a text, in any case. A missing session has none."""
-    wanted = msgspec.json.encode(text).decode()[1:-1].casefold()
-    with suppress(*lines.READ_ERRORS):
-        present = locate_transcript(path)
-        for file in list_files(present) if present else []:
-            for line in lines.read_lines(file.path, _SEARCHED_LINE_BYTES) if file.path else []:
-                if wanted in msgspec.json.encode(line).decode().casefold():
-                    return True
-    return False

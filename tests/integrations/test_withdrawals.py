@@ -1,0 +1,227 @@
+"""What `forget` takes along from agent sessions, what it says about it, and what it leaves."""
+
+import json
+from unittest import mock
+
+import pytest
+from client_sessions import read_learn_request, run_command
+from kept_chats import (
+    DECISION,
+    KEEP,
+    PROPOSAL,
+    QUESTION,
+    begin_chat,
+    list_holders,
+    list_turns,
+    read_turns,
+    set_hook_options,
+)
+from test_conversation_privacy import read_history
+
+from cortex.memory.erasure import forgotten_phrases
+
+REMARK = "From now on, never deploy on Thursdays, because I have chemotherapy that day."
+ILLNESS = "Greta Olsen's account is late because she has leukemia. Send the reminder anyway."
+
+
+@pytest.fixture(autouse=True)
+def _consent(home):
+    set_hook_options(home, KEEP)
+
+
+def state_rule(home, client="claude-code"):
+    session = begin_chat(home, client)
+    session.work(QUESTION, PROPOSAL, "invoices.py")
+    session.work(REMARK, "Understood, no deploys during chemotherapy.", "deploy.py")
+    session.end()
+    return session
+
+
+def list_rules(home):
+    return [fact for fact in home.private_facts() if "from-prompt" in fact.tags]
+
+
+def test_forgotten_turn_takes_its_rule_along(home):
+    state_rule(home)
+    (rule,) = list_rules(home)
+
+    receipt = home.run("forget", list_turns(home)[1].id)
+
+    assert f"1 rule ({rule.id[-8:]})" in receipt
+    assert "transcript" in receipt
+    assert "Other facts" not in receipt
+    assert list_holders(home, "chemotherapy") == []
+
+
+def test_preview_has_the_text_of_every_copy(home):
+    state_rule(home)
+    turn = list_turns(home)[1]
+
+    with home.open() as memory:
+        preview = memory.forget_many(ids=[turn.id])
+    _, output = run_command(home, "forget", "--thread", turn.thread)
+
+    assert {fact.id for fact in preview.derived} == {list_rules(home)[0].id, home.episodes()[0].id}
+    assert "never deploy on Thursdays" in output.partition("erased too:")[2]
+    assert "2 facts and 2 copies" in output
+
+
+@pytest.mark.parametrize(
+    ("change", "reason"), [("pin", "it is pinned"), ("revise", "it was edited"), ("share", "you shared it")]
+)
+def test_rule_that_the_user_made_their_own_stays(home, change, reason):
+    state_rule(home)
+    (rule,) = list_rules(home)
+    with home.open() as memory:
+        {
+            "pin": lambda: memory.pin(rule.id),
+            "revise": lambda: memory.revise(rule.id, content="Never deploy on Thursdays"),
+            "share": lambda: memory.share_private([rule.id]),
+        }[change]()
+
+    receipt = home.run("forget", list_turns(home)[1].id)
+
+    assert f"because {reason}" in receipt
+    assert "Thursdays" in home.run("list")
+
+
+def test_rule_goes_with_the_last_of_its_turns(home):
+    state_rule(home)
+    state_rule(home, "codex")
+    first, second = (turn for turn in list_turns(home) if "chemotherapy" in turn.content)
+
+    receipt = home.run("forget", first.id)
+
+    assert "another turn states it too" in receipt
+    assert f"Other turns repeat some of the text, and are not erased: {second.id[-8:]}" in receipt
+    assert len(list_rules(home)) == 1
+    home.run("forget", second.id)
+    assert list_holders(home, "chemotherapy") == []
+
+
+def test_masking_a_turn_spares_its_other_rules(home):
+    begin_chat(home).work(f"{REMARK} From now on, use pnpm for every install.", "Understood.")
+
+    home.run("forget", next(rule.id for rule in list_rules(home) if "pnpm" in rule.content))
+
+    assert list_holders(home, "pnpm") == []
+    assert ["Thursdays" in rule.content for rule in list_rules(home)] == [True]
+
+
+def test_forgotten_episode_leaves_its_conversation(home):
+    session = state_rule(home)
+
+    receipt = home.run("forget", home.episodes()[0].id)
+
+    assert f"cortex forget --thread session:{session.id}" in receipt
+    assert len(read_turns(home)) == 2
+    assert len(list_rules(home)) == 1
+
+
+def test_thread_is_forgotten_without_kept_conversations(home):
+    set_hook_options(home)
+    session = state_rule(home)
+
+    home.run("forget-many", "--thread", f"session:{session.id}", "--yes")
+
+    assert list_holders(home, "chemotherapy") == []
+    assert read_history(home).turns == 0
+
+
+def test_imported_messages_go_with_their_turn(home):
+    session = state_rule(home)
+    home.run("import", str(session.path))
+
+    receipt = home.run("forget", list_turns(home)[1].id)
+
+    assert "2 imported messages" in receipt
+    assert list_holders(home, "chemotherapy") == []
+    assert "Mondays" in home.run("search", "quokka invoices", "--type", "message")
+
+
+def test_phrase_stays_out_of_learn_and_of_the_history(home):
+    set_hook_options(home)
+    home.open().close()
+    begin_chat(home).work(ILLNESS, "I wrote to greta olsen.")
+
+    home.run("forget-many", "--containing", "Greta Olsen", "--yes")
+
+    request = read_learn_request(home)
+    assert "Send the reminder anyway" in request
+    assert "leukemia" not in request
+    read_history(home)
+    assert read_turns(home) == ["[forgotten] Send the reminder anyway.\n\n→ [forgotten]"]
+
+
+def test_phrase_can_be_said_again(home):
+    session = begin_chat(home)
+    session.work(ILLNESS, "Sent.")
+    home.run("forget-many", "--containing", "Greta Olsen", "--yes")
+
+    session.work("Greta Olsen has paid now.", "Noted.")
+
+    assert read_turns(home) == ["Greta Olsen has paid now.\n\n→ Noted."]
+
+
+@pytest.mark.parametrize("event", ["rename", "delete", "restore"])
+def test_phrase_outlives(home, event):
+    set_hook_options(home)
+    home.store("Invoices go out on the first", private=True)
+    backup = str(home.folder / "backup")
+    home.run("backup", backup)
+    begin_chat(home).work(ILLNESS, "Sent.")
+    home.run("forget-many", "--containing", "Greta Olsen", "--yes")
+    commands = {
+        "rename": "project rename here billing",
+        "delete": "project delete here --yes",
+        "restore": f"restore {backup}",
+    }
+
+    home.run(*commands[event].split())
+
+    home.environ["CORTEX_PROJECT"] = "billing" if event == "rename" else "here"
+    assert read_history(home).turns == (event != "delete")
+    assert list_holders(home, "Olsen") == []
+
+
+def test_forget_under_a_clock_that_is_ahead_spares_later_turns(home):
+    set_hook_options(home)
+    session = begin_chat(home)
+    session.work(DECISION)
+    with (
+        home.open() as memory,
+        mock.patch("cortex.ops.context.Context.now", return_value="2099-01-01T00:00:00.000000Z"),
+    ):
+        memory.forget_many(thread=f"session:{session.id}", yes=True)
+    set_hook_options(home, KEEP)
+
+    session.work("And the reminders?", "On the 20th.")
+
+    assert read_turns(home) == ["And the reminders?\n\n→ On the 20th."]
+
+
+def test_forget_creates_no_private_database_without_agent_sessions(home):
+    with home.open() as memory:
+        memory.forget(memory.store("The wombat bank is shut on Mondays").id)
+        memory.forget_many(containing="wombat", yes=True)
+
+    assert list(home.cortex_home.glob("*.private")) == []
+    assert json.loads(home.run("list", "--json"))["facts"] == []
+
+
+@pytest.mark.parametrize(
+    ("phrase", "text", "masked"),
+    [
+        ("greta olsen", "Hello. Ask GRETA\nOlsen's son! Thanks.", "Hello. [forgotten] Thanks."),
+        ("张伟", "你好。请给张伟发邮件。谢谢", "你好。[forgotten]谢谢"),
+        ("Olsen", "你好。请给Olsen发邮件。", "你好。[forgotten]"),
+        ("Jürgen", "Ask JU\u0308RGENs team", "[forgotten]"),
+        ("C++", "Use C, not Rust.", "Use C, not Rust."),
+        ("ann", "Plan now", "Plan now"),
+        ("“", "“Hello”", "“Hello”"),
+    ],
+)
+def test_substring_is_masked_with_its_sentence(phrase, text, masked):
+    phrases = forgotten_phrases.SaltedPhrases([(forgotten_phrases.hash_substring(phrase), lambda _: True)])
+
+    assert forgotten_phrases.mask_text(text, 0, [phrases.find]) == masked
