@@ -85,6 +85,8 @@ def _list_doubts(sessions: list[OpenedSession]) -> Iterator[str]:
         yield "The user took back turns that changed files, and some of those changes may remain."
     if any(session.lacks_history for session in sessions):
         yield "Part of its transcript is missing, so only the user's remaining words are quoted."
+    if any(session.has_unread_prompt for session in sessions):
+        yield "One of its prompts cannot be read, so the agent's later work is left out."
     if not all(session.is_recognized for session in sessions):
         yield "The format of its transcript is not recognized."
 

@@ -145,13 +145,13 @@ def _read_message(step: Prompt | AgentAnswer, screen: SessionScreen) -> Iterator
             yield Skip(step.where, turns.PROGRAM_TEXT, loss=False)
             return
         message.speaker = "user"
-        message.text, private = private_text.split_private(typed)
+        message.text = private_text.split_private(typed)[0]
         message.is_inserted = step.is_goal or step.is_only_queued or (step.is_reply and step.own_words != step.text)
         if step.sender == "client":
             message.text = ""
             message.why_empty = turns.PROGRAM_TEXT
-        elif private.strip():
-            yield turns.report_private(step.where, typed)
+        elif step.private_chars:
+            yield turns.report_private(step.where, has_unmatched_tag=step.has_unmatched_tag)
     if step.is_screened and REMOVED not in step.text:
         yield Skip(step.where, _SECRET, loss=False)
     is_agents_text = isinstance(step, AgentAnswer) or (step.is_reply and message.is_inserted) or step.is_handover

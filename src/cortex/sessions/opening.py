@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from msgspec import structs
 
+from cortex.base.sensitive.private_tags import has_unmatched_tag
 from cortex.errors import CortexError
 from cortex.importers.json_fields import Line
 from cortex.importers.private_text import compute_checksum, split_private
@@ -239,7 +240,12 @@ def _screen_step(step: TurnStep, screen: SessionScreen, detail: Detail) -> TurnS
     text = remove_secrets(public)
     own_words = remove_secrets(split_private(step.own_words, _PRIVATE_PART)[0])
     return structs.replace(
-        step, text=text, own_words=own_words, private_chars=len(private.strip()), is_screened=text != public
+        step,
+        text=text,
+        own_words=own_words,
+        private_chars=len(private.strip()),
+        has_unmatched_tag=has_unmatched_tag(step.text),
+        is_screened=text != public,
     )
 
 

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
+from cortex.base.sensitive.private_tags import has_unmatched_tag
 from cortex.importers import private_text
 from cortex.importers.chats import turns
 from cortex.importers.chats.turns import ChatThread, ChatTurn
@@ -21,7 +22,8 @@ def read_prompts(lines: Iterable[tuple[str, Mapping[str, Any]]], name: str, date
     for where, line in lines:
         text, private = private_text.split_private(line["text"])
         entries = sessions[str(line["session_id"])]
-        entries += [turns.report_private(where, line["text"])] if private.strip() else []
+        if private.strip():
+            entries.append(turns.report_private(where, has_unmatched_tag=has_unmatched_tag(line["text"])))
         entries.append(ChatTurn(where, "user", text, line["ts"]))
     for session, entries in sessions.items():
         yield from turns.number_turns(entries, ChatThread(f"prompts:{session}", name), dates)

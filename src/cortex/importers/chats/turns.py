@@ -7,7 +7,6 @@ from typing import Any
 import msgspec
 
 from cortex.base import limits
-from cortex.base.sensitive import private_tags
 from cortex.importers.dates import DateReader
 from cortex.importers.items import Entry, Item, Skip, check_text_item, sanitize_label
 
@@ -87,9 +86,9 @@ def strip_citations(text: str) -> str:
     return _CITATION.sub("", text) if "†" in text or "cite" in text else text
 
 
-def report_private(where: str, prompt: str) -> Skip:
+def report_private(where: str, *, has_unmatched_tag: bool) -> Skip:
     """Report the private part of a prompt. With an unmatched tag, it may include words that the user wanted to keep."""
-    if private_tags.has_unmatched_tag(prompt):
+    if has_unmatched_tag:
         return Skip(where, "a <private> tag has no matching tag, so the text on that side of it is left out")
     return Skip(where, PRIVATE, loss=False)
 

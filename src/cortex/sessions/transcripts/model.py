@@ -53,8 +53,9 @@ class Prompt(TurnStep, kw_only=True):
     is_goal: bool = False
     # True if it was typed during a turn, and the client recorded only how it was queued.
     is_only_queued: bool = False
-    # `open_session` sets the length of its private parts, and whether it lost a secret.
+    # `open_session` describes its private parts, and says whether it lost a secret.
     private_chars: int = 0
+    has_unmatched_tag: bool = False
     is_screened: bool = False
 
 
