@@ -2,10 +2,13 @@
 
 import json
 import re
+from contextlib import suppress
 from functools import partial
 
 from client_sessions import SESSIONS
 from test_session_cases import CopilotSession
+
+from cortex.errors import NotFound
 
 KEEP = "--keep-conversations"
 CLIENTS = SESSIONS | {"copilot": CopilotSession}
@@ -38,12 +41,15 @@ def decide(home, client="claude-code"):
 
 
 def list_turns(home):
-    """Return the kept turns, oldest first. The preview of an erasure is the only list that has them."""
+    """Return the kept turns that are not hidden, oldest first. The preview of an erasure is the only list of turns."""
     home.save()
     home.open().close()
+    shown = []
     with home.open() as memory:
-        ids = memory.forget_many(types=["cortex.turn"], all_projects=True).erased
-        return sorted((memory.show(fact_id) for fact_id in reversed(ids)), key=lambda turn: turn.valid_from)
+        for fact_id in reversed(memory.forget_many(types=["cortex.turn"], all_projects=True).erased):
+            with suppress(NotFound):
+                shown.append(memory.show(fact_id))
+    return sorted(shown, key=lambda turn: turn.valid_from)
 
 
 def read_turns(home):

@@ -466,7 +466,7 @@ def test_session_that_is_resumed_after_a_week_keeps_its_earlier_turns(home):
     assert len(read_turns(home)) == 3
 
 
-def test_undone_turn_is_erased_after_its_project_was_renamed(home):
+def test_undone_turn_is_hidden_after_its_project_was_renamed(home):
     session = decide(home)
     with home.open() as memory:
         memory.rename_project("here", "billing")
@@ -474,7 +474,7 @@ def test_undone_turn_is_erased_after_its_project_was_renamed(home):
     session.rewind(DECISION)
     session.work("Send them on Fridays.")
 
-    assert PRIVATE_DB not in list_holders(home, "wombat")
+    assert "wombat" not in home.run("search", "bank shut on Mondays", "--all-projects")
 
 
 def test_private_text_of_an_answer_is_not_kept(home):

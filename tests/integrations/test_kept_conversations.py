@@ -104,14 +104,14 @@ def test_scripts_prompts_are_not_kept(home):
 
 
 @each_client
-def test_undone_turn_is_erased(home, client):
+def test_undone_turn_is_hidden(home, client):
     session = decide(home, client)
 
     session.rewind(DECISION)
     session.work("Send them on Fridays.", "Fridays it is.")
 
     assert read_turns(home) == [f"{QUESTION}\n\n→ {PROPOSAL}", "Send them on Fridays.\n\n→ Fridays it is."]
-    assert "cortex.db.private" not in list_holders(home, "wombat")
+    assert search(home, "wombat") == []
 
 
 @pytest.mark.parametrize("client", ["claude-code", "codex"])

@@ -169,7 +169,7 @@ def test_rewind_takes_back_only_the_restatement(home, client, is_one_session):
     assert find_rule(home, NPM) == restored
 
 
-def test_rewind_of_every_statement_retracts_the_rule(home):
+def test_rewind_of_every_statement_hides_the_rule(home):
     session = begin_session(home)
     for prompt in (f"Fix the build. {NPM}", PNPM, NPM):
         session.work(prompt)

@@ -53,7 +53,7 @@ def list_lessons(home):
 
 
 @each_client
-def test_facts_of_an_undone_turn_are_retracted(home, client):
+def test_facts_of_an_undone_turn_are_hidden(home, client):
     prompt = f"{WITHDRAWN}. {RULE} {CANDIDATE}"
     session = begin_session(home, client)
     session.work(TASK, "The export is ready.", "export.py")
@@ -68,7 +68,7 @@ def test_facts_of_an_undone_turn_are_retracted(home, client):
     assert list_rules(home) == []
     assert list_candidates(home) == []
     assert list_lessons(home) == []
-    assert {RULE, LESSON} <= set(list_contents(home, "--retracted"))
+    assert list_contents(home, "--retracted") == []
 
 
 def test_codex_edit_counts_if_the_save_ran_before_the_new_file_existed(home):

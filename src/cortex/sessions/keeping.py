@@ -21,7 +21,7 @@ from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
 from cortex.ops.private import capturing
-from cortex.sessions import rewinds, spoken, trusted_clock
+from cortex.sessions import rewinds, spoken, trusted_clock, withdrawn
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.rewinds import SessionOutline
 from cortex.sessions.spoken import SpokenTurn
@@ -40,6 +40,8 @@ async def keep_session(ctx: Context, settings: Settings, session: OpenedSession,
     if any(change.hides_text for change in changes):
         await _scrub(ctx)
     await follow_rewinds(ctx, rewinds.outline_session(session, client))
+    if withdrawn.has_changed(settings, session.withdrawn):  # the user forgot something while the session was read
+        await _settle(ctx, session.withdrawn.position)
     return added
 
 
@@ -48,6 +50,14 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
     plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
     links, changes = await ctx.database.read(plan)
     await capturing.link_turns(ctx, links, changes)
+    if links and await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
+        await _settle(ctx, 0)
+
+
+async def _settle(ctx: Context, after: int) -> None:
+    from cortex.ops.erasure import received  # few saves erase anything
+
+    await received.settle(ctx, after=after)
 
 
 async def erase_outdated(ctx: Context) -> None:

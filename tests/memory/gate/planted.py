@@ -14,6 +14,7 @@ from tests.server.dashboard.dashboard_client import Visitor
 
 from cortex import requests as r
 from cortex.base import times
+from cortex.db.connect import connect_reader
 from cortex.mcp.transports.build import build_http_app
 from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.server.authentication import Authenticator
@@ -36,6 +37,7 @@ NAMES = {
     "out of reach": ("Glenmoor", "Granitebay"),
     "another's preference": ("Hazelbrook", None),
     "turn": ("Ironbridge", None),
+    "rewound": ("Junipercove", None),
 }
 # Facts that are nearly the same would be folded into one.
 _DETAILS = (
@@ -102,6 +104,7 @@ class Team:
         self._store("unvouched", actor="stranger")
         self._store("private", private=True)
         self._keep_turn()
+        self._rewind_rule()
         self._store("out of reach", project="elsewhere")
         self._store("another's preference", caller="ben", type="preference")
         self.call("owner", r.SetProject(project=PROJECT, admit="reviewed", yes=True))
@@ -117,6 +120,22 @@ class Team:
         self.home.run("hook", "--waiting")
         (fact_id,) = self.call("owner", r.ForgetFacts(types=["cortex.turn"])).erased
         self.facts.append(Planted("turn", "fact", name, fact_id))
+
+    def _rewind_rule(self) -> None:
+        name = NAMES["rewound"][0]
+        rule = f"Remember that {SUBJECT} uses {name} for the yearly close."
+        self.home.answer("claude-code", "UserPromptSubmit", session_id="rewound", prompt=rule)
+        self.home.run("hook", "--waiting")
+        lines = []
+        for text, parent in (("Hello", None), (rule, "Hello"), ("Never mind", "Hello")):
+            line = {"type": "user", "uuid": text, "parentUuid": parent, "sessionId": "rewound"}
+            lines.append(line | {"timestamp": times.now(), "message": {"role": "user", "content": text}})
+        transcript = self.home.transcript(*lines)
+        with closing(connect_reader(self.home.cortex_home / "cortex.db.private", busy_timeout_ms=5_000)) as tx:
+            fact_id = tx.execute("SELECT fact_id FROM revision WHERE content = ?", (rule,)).get
+        self.home.answer("claude-code", "SessionEnd", session_id="rewound", transcript_path=transcript)
+        self.home.run("hook", "--waiting")
+        self.facts.append(Planted("rewound", "fact", name, fact_id))
 
     def _add_other_material(self) -> None:
         """Add the kinds of facts that have their own queries: versions, notes, dialogues and an application's data."""

@@ -40,6 +40,7 @@ TABLE = {
     "private":              ("owner",  "owner",    "owner",  "absent",   "owner"),
     "out of reach":         ("owner",  "owner",    "owner",  "absent",   "owner"),
     "turn":                 ("absent", "absent",   "absent", "absent",   "absent"),
+    "rewound":              ("absent", "absent",   "absent", "absent",   "absent"),
 }  # fmt: skip
 # A pattern for the label of each state that is "labelled" somewhere, in JSON and in text.
 LABELS = {

@@ -17,9 +17,10 @@ from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.erasure.erasure_plan import plan_erasure
 from cortex.memory.facts import lookup
-from cortex.memory.gate import audience
+from cortex.memory.gate import audience, gated
 from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
+from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.learned.protection import carry_protection
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import SHARED_AS_KEY, UNCONFIRMED_KEY, UNSHARED_KEY, Fact
@@ -200,7 +201,9 @@ async def _link_replaced(both: BothFiles, fact: Fact, shared_id: str) -> None:
 
 async def _read_shareable(both: BothFiles, name: str) -> Fact:
     fact_id = await both.find_private(name) or refuse_unknown(name)
-    fact = await both.ctx.database.read(partial(lookup.get_current, fact_id=fact_id))
+    fact = await both.ctx.database.read(
+        partial(gated.read_current, reader=SYSTEM_READER.admit_turns(), fact_id=fact_id)
+    )
     turns.refuse_turn(fact.type)
     now = both.ctx.now()
     slot = await both.ctx.database.read(partial(slots.find_current_id, project=fact.project, key=fact.key, now=now))
