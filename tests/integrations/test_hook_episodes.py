@@ -3,11 +3,9 @@
 import json
 import re
 import socket
-from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import apsw
 import pytest
 from homes import Home, read_session_log
 
@@ -130,33 +128,18 @@ def test_session_is_saved_as_one_episode(home: Home, host: str, event: str, line
 
     (episode,) = home.episodes()
     assert episode.content.split("\n") == [
-        "Count blank lines too",
+        "Count blank lines",
         f"Session in {title}",
         "Files written: src/count.py",
         "Commits: 1a2b3c4 Count blank lines",
         "Outcome: “Blank lines count now.”",
     ]
-    assert episode.meta == {
-        "asked": ["Count blank lines too"],
-        "turn_prompts": ["Count blank lines too"],
-        "changes": [{"files": ["src/count.py"], "turn": 0, "commit": "1a2b3c4"}],
-    }
+    assert episode.meta["changes"] == [{"files": ["src/count.py"], "turn": 0, "commit": "1a2b3c4"}]
+    assert set(episode.meta) == {"changes", "cortex.turns"}
     assert episode.confidence == "inferred"
     assert episode.project == "here"
     assert episode.source == host
     assert episode.actor.startswith(host)
-
-
-def test_a_session_in_a_shared_memory_has_no_prompts(home: Home) -> None:
-    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=make_editing_transcript(home, "Count"))
-    assert home.episodes()[0].meta["asked"] == ["Count"]
-    with closing(apsw.Connection(str(home.cortex_home / "cortex.db"))) as hub:
-        hub.execute("INSERT INTO sync_origin (origin, key_name) VALUES ('a log', 'laptop')")
-
-    transcript = make_editing_transcript(home, "Count", "And tabs")
-    home.hook("claude-code", "SessionEnd", session_id="1", transcript_path=transcript, last_assistant_message="Done.")
-
-    assert [(one.revision, "And tabs" in str(one.meta)) for one in home.episodes()] == [(2, False)]
 
 
 def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
@@ -170,7 +153,7 @@ def test_commit_that_was_only_read_is_not_recorded(home: Home) -> None:
 
     kept = summary(home, *lines)
 
-    assert kept == "Count blank lines\nSession in Claude Code\nFiles written: a.py"
+    assert kept == "Changed a.py\nSession in Claude Code\nFiles written: a.py"
 
 
 @pytest.mark.parametrize(
@@ -226,7 +209,6 @@ def test_unclosed_tags_are_scanned_once(home: Home) -> None:
     kept = summarize_transcript(home, *lines, make_line("assistant", make_edit("a.py")))
 
     assert kept is not None
-    assert len(kept.asked) == session_summary.EPISODE_PROMPTS
 
 
 def test_continued_session_revises_its_episode(home: Home) -> None:
@@ -242,7 +224,6 @@ def test_continued_session_revises_its_episode(home: Home) -> None:
     assert after.id == before.id
     assert after.revision == 2
     assert "1.py" in after.content
-    assert after.meta["asked"] == ["Count", "And tabs"]
 
 
 def test_hooks_at_the_same_time_leave_one_fact(home: Home) -> None:
@@ -290,10 +271,7 @@ def test_user_written_tags_are_saved_but_client_added_ones_are_not(home: Home) -
     added = "<ide_opened_file>The user opened a.ts</ide_opened_file>"
     lines = [make_prompt("<command-name>/clear</command-name>"), make_prompt(f"{added}{written}")]
 
-    kept = summarize_transcript(home, *lines, make_line("assistant", make_edit("a.py")))
-
-    assert kept is not None
-    assert kept.asked == [written]
+    assert read_session_log(Path(home.transcript(*lines))).prompts == [written]
 
 
 def test_credentials_are_left_out_even_where_a_text_is_cut(home: Home) -> None:
@@ -311,12 +289,11 @@ def test_credentials_are_left_out_even_where_a_text_is_cut(home: Home) -> None:
 def test_personal_data_is_removed_if_the_database_refuses_it(home: Home) -> None:
     home.environ["CORTEX_STORE_PERSONAL"] = "refuse"
 
-    prompt = "Write to ana@firm.de that her IBAN is DE89370400440532013000"
-    home.hook("codex", "SessionEnd", session_id="1", transcript_path=make_editing_transcript(home, prompt))
+    answer = "I wrote to ana@firm.de that her IBAN is DE89370400440532013000"
+    home.end_session(make_prompt("Write to her"), make_line("assistant", make_edit("a.py"), answer))
 
     (episode,) = home.episodes()
-    assert episode.meta["asked"] == ["Write to [mail address removed] that her IBAN is [bank account removed]"]
-    assert episode.content.startswith("Write to [mail address removed] that her IBAN is [bank account removed]\n")
+    assert episode.content.startswith("I wrote to [mail address removed] that her IBAN is [bank account removed]\n")
 
 
 def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
@@ -325,8 +302,8 @@ def test_last_turn_is_saved_without_a_transcript(home: Home) -> None:
     home.hook("gemini", "AfterAgent", session_id="1", transcript_path=str(home.folder / "none.jsonl"), **turn)
 
     (episode,) = home.episodes()
-    assert episode.content == f"Count blank lines\nSession in Gemini CLI\nFound: “{ANSWER}”"
-    assert episode.meta == {"asked": ["Count blank lines"], "turn_prompts": ["Count blank lines"]}
+    assert episode.content == f"{ANSWER}\nSession in Gemini CLI\nFound: “{ANSWER}”"
+    assert not episode.meta
     assert home.read_error_log() == ""
 
 
@@ -337,7 +314,7 @@ def test_long_transcript_is_summarized_by_its_start_and_end(home: Home) -> None:
     kept = summarize_transcript(home, *lines, make_line("assistant", make_edit("a.py"), "All done."))
 
     assert kept is not None
-    assert kept.asked == ["Begin here", "End there"]
+    assert read_session_log(Path(home.transcript(*lines))).prompts == ["Begin here", "End there"]
     assert "Outcome: “All done.”" in kept.content
 
 
@@ -355,7 +332,6 @@ def test_episode_length_is_bounded(home: Home) -> None:
     assert kept is not None
     assert token_count.count(kept.content) <= session_summary.EPISODE_TOKENS + session_summary.REASON_CHARS / 2
     assert re.search(r"and 29\d more", kept.content)
-    assert len(kept.asked) == session_summary.EPISODE_PROMPTS
 
 
 @pytest.mark.parametrize(
@@ -373,7 +349,7 @@ def test_unknown_transcript_lines_are_skipped(home: Home, line: dict[str, Any]) 
         home, make_prompt("Count blank lines"), line, make_line("assistant", "They count now."), make_prompt("Go on")
     )
 
-    assert kept == "Count blank lines\nSession in Claude Code\nFiles written: a.py\nOutcome: “They count now.”"
+    assert kept == "They count now.\nSession in Claude Code\nFiles written: a.py\nOutcome: “They count now.”"
 
 
 def leave(home: Home, session: str, host: str = "codex", **flags: str) -> None:

@@ -1,7 +1,8 @@
-"""An episode has its task as its title, and keeps its reason. A shared database gets none of the user's words."""
+"""An episode has its title and its reasons in the agent's words, and none of the user's."""
 
 import pytest
 from agent_sessions import AgentSession
+from kept_chats import list_holders
 
 PLAN = """Implement the following plan:
 
@@ -33,32 +34,11 @@ def save(home, *prompts):
     return episode
 
 
-@pytest.mark.parametrize(
-    ("prompts", "title"),
-    [
-        (["Stream the ledger export. It runs out of memory."], "Stream the ledger export."),
-        (["hi", "Stream the ledger export"], "Stream the ledger export"),
-        (["I have an idea. Stream the ledger export."], "I have an idea. Stream the ledger export."),
-        (["<system_instruction>Be brief</system_instruction>\nStream the ledger export"], "Stream the ledger export"),
-        (["From now on, always use pnpm. Stream the ledger export."], "Stream the ledger export."),
-        (["Stream the ledger export <private>for Zanzibar</private>"], "Stream the ledger export"),
-        (["Claude hit its limit, please continue", "Finish the ledger export"], "Finish the ledger export"),
-        (["Tool loaded.", "Stream the ledger export"], "Stream the ledger export"),
-        (["# Files mentioned by the user:\n\n## a.png\n\n## My request for Codex:\nStream ledgers"], "Stream ledgers"),
-        ([PLAN], "Stream the ledger export"),
-        (["go on"], "The writer now takes one row at a time."),
-    ],
-)
-def test_title_is_the_task(home, prompts, title):
-    assert save(home, *prompts).content.split("\n")[:2] == [title, "Session in Claude Code"]
-
-
-def test_context_of_a_plan_is_kept_and_found(home):
+def test_episode_has_no_words_of_the_user(home):
     episode = save(home, PLAN)
 
-    assert f"Problem: “{REASON} Add a generator”" in episode.content
-    with home.open() as memory:
-        assert [hit.fact.id for hit in memory.search("memory exports")] == [episode.id]
+    assert episode.content.split("\n")[:2] == ["The writer now takes one row at a time.", "Session in Claude Code"]
+    assert list_holders(home, "2 GB") == []
 
 
 def test_agents_plan_cause_and_open_steps_are_kept(home):
@@ -71,7 +51,7 @@ def test_agents_plan_cause_and_open_steps_are_kept(home):
     session.answer("Shall I go on with the docs?")
 
     assert home.episodes()[0].content.split("\n") == [
-        "Stream the ledger export",
+        "Stream the ledger export.",
         "Session in Claude Code",
         f"Plan: “Stream the ledger export. {REASON} Add a generator”",
         "Cause: “The root cause is the call of fetchall.”",
@@ -104,28 +84,10 @@ def test_each_turn_lists_its_files_and_the_commit_that_followed(home):
     ]
 
 
-def test_key_from_init_does_not_make_a_database_shared(home):
-    home.start("init").communicate(timeout=60)
-    assert "first" in home.run("key", "list")
-
-    assert REASON in save(home, PLAN).content
-
-
-def test_database_with_an_api_key_gets_no_prompt_text(home):
-    home.open().close()
-    home.start("key", "create", "--name", "colleague").communicate(timeout=60)
-
-    episode = save(home, PLAN)
-
-    assert episode.content.startswith("The writer now takes one row at a time.\nSession in Claude Code\n")
-    assert "ledger" not in f"{episode.content} {episode.meta}"
-    assert "2 GB" not in episode.content
-
-
-def test_sharing_a_private_episode_removes_its_prompt_text(home):
-    home.run("private", "enable", "--episodes", "private")
-    episode = save(home, PLAN)
-    assert REASON in episode.content
+def test_sharing_an_old_episode_removes_its_prompt_text(home):
+    content = f"Stream the ledger export\nSession in Codex\nProblem: “{REASON}”\nOutcome: “It takes one row at a time.”"
+    with home.open() as memory:
+        episode = memory.store(content, type="episode", key="session old", private=True)
 
     home.run("revise", episode.id, f"Checked by Ana\n{episode.content}")
     home.run("private", "share", episode.id)
@@ -148,9 +110,6 @@ def test_task_of_a_private_episode_never_reaches_the_server(home, team, setup, c
     session.edit("export.py")
     session.answer("The writer now takes one row at a time.")
     (episode,) = home.private_facts()
-    assert episode.content.startswith("Stream the ledger export\n")
-    assert REASON in episode.content
-    assert "asked" not in episode.meta
 
     home.run(*command, episode.id)
     session.edit("writer.py")

@@ -1,10 +1,10 @@
 """Turns of earlier sessions: which are saved, and the few prompts that get a pointer to one."""
 
-from pathlib import Path
 from typing import Any
 
 import pytest
 from homes import Home
+from kept_chats import KEEP, begin_chat, set_hook_options
 from tests.integrations.test_hook_lessons import summarize, turn
 
 import cortex
@@ -16,11 +16,11 @@ ANSWER = (
     "- The tax is now summed first and rounded half up once per invoice\n"
     "- Credit notes use the same rounding, so that they cancel their invoice exactly"
 )
-TITLE = "Why are invoices a cent short?"
-WORK = turn(TITLE, ANSWER, "Edit")
+TITLE = "Invoices were a cent short"
+WORK = turn("Why are invoices a cent short?", ANSWER, "Edit")
 OTHER_WORK = turn("Darken the sidebar", "The sidebar and its icons follow the dark theme.", "Edit")
 PROMPT = "Make round_total handle refunds"
-SHOWN = "truncated the tax"
+SHOWN = "summed first"
 
 
 def ask(home: Home, prompt: str = PROMPT, host: str = "claude-code", **fields: str) -> str:
@@ -167,23 +167,8 @@ def test_receipts_and_announcements_are_not_saved(home: Home) -> None:
         say("assistant", type="tool_use", name="Read", input={}),
     )
 
-    assert summary.turn_prompts == ["Why are invoices a cent short?"]
+    assert [SHOWN in turn.answer for turn in session_turns.split_turns(summary.content)] == [True]
     assert "Commits: 1a2b3c4 Round" in summary.content
-
-
-def test_prompts_of_turns_omit_private_text_and_are_forgotten(home: Home) -> None:
-    token = "ghp_" + "aB3dE5gH7jK9" * 3
-    home.end_session(*turn(f"Bill Wombat <private>of Zanzibar</private> with {token}", ANSWER, "Edit"))
-    (episode,) = home.episodes()
-
-    def find(word: str) -> list[Path]:
-        return [path for path in home.cortex_home.rglob("*") if path.is_file() and word.encode() in path.read_bytes()]
-
-    assert "Wombat" in (episode.meta or {})[session_turns.PROMPTS_KEY][0]
-    assert find("Zanzibar") + find(token) == []
-    with home.open() as memory:
-        memory.forget(episode.id)
-    assert find("Wombat") == []
 
 
 def test_shared_episode_has_no_prompts(home: Home) -> None:
@@ -197,7 +182,11 @@ def test_shared_episode_has_no_prompts(home: Home) -> None:
 
 @needs_model
 def test_model_finds_the_turn_unless_the_order_is_routine(home: Home) -> None:
-    home.end_session(*OTHER_WORK, *turn("Check the tax rounding of invoice 17", ANSWER, "Edit"))
+    set_hook_options(home, KEEP)
+    session = begin_chat(home)
+    session.work("Darken the sidebar", "The sidebar and its icons follow the dark theme.", "theme.css")
+    session.work("Check the tax rounding of invoice 17", ANSWER, "tax.py")
+    session.end()
 
     assert SHOWN in select(home, "Credit notes seem to round their tax differently from invoices")
     assert select(home, "Check the tax rounding of invoice 18") == ""

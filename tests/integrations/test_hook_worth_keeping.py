@@ -29,7 +29,7 @@ def summarize_session(home: Home, *lines: dict[str, Any]) -> str:
     """All that is kept of a session; nothing where it is not."""
     happened = read_session_log(Path(home.transcript(*lines)))
     told = session_summary.summarize("Claude Code", happened, home.work)
-    return "" if told is None else "\n".join([told.content, *told.asked])
+    return "" if told is None else told.content
 
 
 READ = ("Read", {"file_path": "test_clock.py"})
@@ -132,14 +132,14 @@ def test_private_text_and_quotes_of_it_are_not_saved(home: Home) -> None:
             ("Write", {"file_path": str(home.work / "offers" / "index.md")}),
         ),
         make_prompt("<private>Call it Project Falcon"),
-        make_reply("Project Falcon it is. All files are in place.", READ),
+        make_reply("Project Falcon it is. All files are in place. The index links to each.", READ),
     ]
 
     told = summarize_session(home, *lines)
 
     assert "offers/index.md" in told
     assert "All files are in place." in told
-    assert "Write the offer." in told
+    assert "The offer is written." in told
     assert not [word for word in ("acme", "million", "阿里", "falcon") if word in told.lower()]
 
 

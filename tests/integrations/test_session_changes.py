@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from homes import Home
-from test_hook_episodes import make_edit, make_line, make_prompt
+from kept_chats import KEEP, begin_chat, set_hook_options
 
 import cortex
 from cortex.client.api import SyncCortex
@@ -214,11 +214,8 @@ def test_saved_private_session_appears_in_the_commands(tmp_path: Path) -> None:
     (home.work / "pay.py").write_text("KEY = 1\n")
     assert b"sessions" not in home.start("vfs", "history", "pay.py").communicate()[0]
     home.run("private", "enable", "--episodes", "private")
-    home.end_session(
-        make_prompt("Stop charging cards twice"),
-        make_line("assistant", make_edit(str(home.work / "pay.py"))),
-        make_line("assistant", "Each request now has an idempotency key."),
-    )
+    set_hook_options(home, KEEP)
+    begin_chat(home).work("Stop charging cards twice", "Each request now has an idempotency key.", "pay.py")
     line = 'changed pay.py] "Stop charging cards twice" reason: "Each request now has an idempotency key."'
 
     assert [fact.type for fact in home.private_facts()] == ["episode"]

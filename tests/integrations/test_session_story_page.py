@@ -23,7 +23,7 @@ RULE = "Parcels to Malta take nine days by ferry"
 @pytest.fixture
 def home(tmp_path: Path) -> Home:
     home = Home(tmp_path)
-    session = AgentSession(home, "session-1")
+    session = AgentSession(home, "session-1", "--keep-conversations")
     home.store("Deploys wait for Monday", type="decision")
     session.start()
     home.store(RULE)
@@ -83,8 +83,8 @@ def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None
         assert not any("onerror" in attributes for _, attributes in Elements(page).found)
         # A browser's history stores titles, and `forget` cannot reach it.
         assert not re.search("<title>[^<]*(quokka|ferry)", page + browser.get(f"/facts/{rule}").text[:1000])
-        assert "quokka" in browser.get("/activity").text
-        assert re.search(f'href="{address}"><bdi>Fix the quokka', browser.get(f"/facts/{rule}").text)
+        assert "rounded once" in browser.get("/activity").text
+        assert re.search(f'href="{address}"><bdi>The totals', browser.get(f"/facts/{rule}").text)
 
         home.run("forget", rule, "--yes")
         assert "ferry" not in browser.get(address).text
@@ -97,19 +97,19 @@ def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None
 
 def test_a_server_shows_no_prompt(home: Home) -> None:
     (episode,) = home.episodes()
-    assert "quokka" in episode.content
-    later = AgentSession(home, "session-2")
-    assert "quokka" in later.start()
+    assert "quokka" in str(episode.meta)
+    assert "rounded once" in AgentSession(home, "session-2").start()
+    old_text = f"{FIRST}\n{episode.content.partition('\n')[2]}"
 
     with home.open() as memory:
         memory.call(r.ReviseFact(id=episode.id, tags=["billing"]))
         key = memory.call(r.CreateKey(name="lead", scopes=["admin"])).secret
 
     with open_server(home, key) as browser, home.open() as memory:
-        # The hook's own episode is private by now. These stand for those that a client of an earlier release sends.
-        earlier = memory.store(episode.content, type="episode", key="session earlier")
+        # These stand for those that a client of an earlier release sends.
+        earlier = memory.store(old_text, type="episode", key="session earlier")
         replacement = memory.store("Totals are rounded after tax", replaces=[earlier.id])
-        sent = memory.store(episode.content, type="episode", key="session sent")
+        sent = memory.store(old_text, type="episode", key="session sent")
         stories = re.findall(r'href="(/activity/\w+)', browser.get("/activity").text)
         addresses = ["/", "/facts", "/search", "/search?q=rounded", "/activity", f"/facts/{episode.id}", *stories]
         addresses += ["/facts.csv", "/facts.jsonl", f"/facts/{replacement.id}", f"/facts/{earlier.id}"]
@@ -175,21 +175,21 @@ def test_activity_command_shows_titles(home: Home) -> None:
     _, unsaved, saved, *_ = home.run("activity").splitlines()
 
     assert unsaved.endswith("Stream the ledger export in small batches")
-    assert "Fix the quokka rounding" in saved
+    assert "The totals are now rounded once" in saved
 
 
 def test_sessions_can_be_searched(home: Home) -> None:
     AgentSession(home, "session-2").ask("How long do parcels to Malta take by air?")
 
     with open_local(home) as browser:
-        by_file = browser.get("/activity?q=REFUNDS.py+quokka").text
+        by_file = browser.get("/activity?q=REFUNDS.py+rounded").text
         by_title = browser.get("/activity?q=by+air").text
         nothing = browser.get("/activity?q=platypus").text
 
-    assert "Fix the quokka" in by_file
+    assert "The totals are now" in by_file
     assert "Malta" not in by_file
     assert "Malta" in by_title
-    assert "quokka" not in by_title
+    assert "The totals" not in by_title
     assert "None of the latest 2 sessions matches" in nothing
 
 
@@ -225,5 +225,5 @@ def test_a_session_shows_that_it_was_cut_off(tmp_path: Path, is_saved: bool) -> 
 
     for page in pages:
         assert ">cut off<" in page
-        assert "quokka" in page
+        assert ("Changed pay.py" if is_saved else "quokka") in page
         assert "unknown" not in page

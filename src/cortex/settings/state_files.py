@@ -195,7 +195,7 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "server record",
         ("<db>.served",),
-        "The record that a server has served the database, so that hooks leave prompts out of its episodes.",
+        "The record that a server has served the database, so that it counts as shared.",
         "It is written again when a server starts.",
     ),
     StateFile(

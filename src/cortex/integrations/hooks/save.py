@@ -53,7 +53,7 @@ from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.sessions import keeping, session_log, session_summary
+from cortex.sessions import keeping, session_log, session_summary, withdrawn
 from cortex.sessions.opening import OpenedSession, ReportedTurn, open_session
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_episode import describe_episode, uses_code_memory
@@ -175,22 +175,37 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
     try:
         lessons = [] if is_idle else session_summary.collect_lessons(log, screen)
         await save_private.save_session_facts(config, session, transcript, lessons)
-    finally:  # save the episode even if the private database is damaged
         client = clients.BY_NAME[session.host].title
         summary = session_summary.summarize(client, log, Path(session.folder), screen, is_cut_off=is_cut_off)
         # Without its transcript, a session's turns have no lasting ids, and none is known to be taken back.
         turn_ids = None
         if size and transcript.is_recognized and not transcript.is_reported:
-            turn_ids = list(dict.fromkeys(turn.id for turn in transcript.turns if turn.id and not turn.withheld))
+            turn_ids = [turn.id for turn in transcript.turns if turn.id and turn.prompt]
             await _erase_outdated_episode(config, session, transcript, turn_ids)
-        if summary is not None and not is_idle:
+        if withdrawn.has_changed(config, transcript.withdrawn):
+            save_queue.enqueue_again(home, session)
+        elif summary is not None and not (is_idle or transcript.withdrawn.lacks_episode):
             await _save_episode(config, session, log, summary, turn_ids)
+    finally:
+        if withdrawn.has_changed(config, transcript.withdrawn):
+            await _settle(config, session, transcript)
     if entry is not None:
         save_tracking.record_save(home, session, transcript, log, size, is_idle=is_idle)
     try:
         await save_private.check_shared_lessons(config)
     except CortexError as error:  # the session is saved, and the next one checks again
         error_log.write_line(home, f"cannot check which shared lessons were forgotten: {error.message}")
+
+
+async def _settle(config: Settings, session: QueuedSession, transcript: OpenedSession) -> None:
+    """Apply a `forget` that ran during the save, and so may have missed what the save stored."""
+    from cortex.ops.erasure import received  # few saves erase anything
+
+    open_app = open_routed_app if config.url is None else open_private_app
+    with closing(open_app(config, face="cli", cwd=config.home)) as app:
+        await received.settle(app.context, after=transcript.withdrawn.position)
+    if config.url is not None:  # its episode may be on the server
+        save_queue.enqueue_again(config.home, structs.replace(session, is_rebuild=True))
 
 
 def _has_only_scripted_prompts(config: Settings, transcript: ParsedSession) -> bool:
@@ -219,9 +234,9 @@ async def _erase_outdated_episode(
             return
         if episode is not None:
             await _erase_episode(memory, config, episode.id)
-    if episode is None or episode.retired_at is None:
-        with sessions.open_session_state(config.home, session.session) as state:
-            state.episode = None
+    with sessions.open_session_state(config.home, session.session) as state:
+        state.place = _name_place(config)
+        state.episode = episode.id if episode and episode.retired_at else None
 
 
 def _digest_turns(turn_ids: list[str]) -> tuple[int, str]:
@@ -234,7 +249,8 @@ async def _find_episode(memory: _Memory, session: QueuedSession, known_id: str |
         with suppress(NotFound):
             return await memory.call(ShowFact(id=known_id))
     listing = ListFacts(types=[kept_sessions.TYPE], key=kept_sessions.make_session_key(session.session))
-    return next(iter((await memory.call(listing)).facts), None)
+    page = await memory.call(listing)
+    return next(iter(page.facts or (await memory.call(structs.replace(listing, retracted=True))).facts), None)
 
 
 async def _erase_episode(memory: _Memory, config: Settings, fact_id: str) -> None:
@@ -250,10 +266,11 @@ async def _erase_episode(memory: _Memory, config: Settings, fact_id: str) -> Non
                 await commands.erase_batches(ctx, [fact_id])
                 await received.scrub_erased(ctx)
                 return
-    try:
-        await memory.call(ForgetFact(id=fact_id))
-    except Forbidden:
-        await memory.call(RetractFact(id=fact_id))
+    if isinstance(memory, Client):
+        try:
+            await memory.send_request(ForgetFact(id=fact_id))  # `call` would record a withdrawal
+        except Forbidden:
+            await memory.call(RetractFact(id=fact_id))
 
 
 def _name_place(config: Settings) -> str:
@@ -276,6 +293,9 @@ async def _save_episode(
     episode = describe_episode(config, session.host, folder, log, summary)
     async with _open_memory(config, folder) as memory:
         new = _build_episode_fact(session, summary, episode, turn_ids or [])
+        # Only the latest sessions keep their state, so this may not be its first save.
+        if not state.place and isinstance(memory, App) and (stored := await _find_episode(memory, session, None)):
+            known_id = stored.id
         try:
             fact_id = await _store_or_revise(memory, new, known_id, _to_instant(summary.at))
         except (Invalid, TooLarge, Forbidden) as error:
@@ -331,7 +351,7 @@ def _open_transcript(config: Settings, session: QueuedSession) -> OpenedSession:
 def _build_episode_fact(
     session: QueuedSession, summary: SessionSummary, episode: EpisodeData | None, turn_ids: list[str]
 ) -> StoreFact:
-    meta = session_turns.name_turns(turn_ids, summary.quoted_turns) if turn_ids else {}
+    meta = session_turns.name_turns(list(dict.fromkeys(turn_ids)), summary.quoted_turns) if turn_ids else {}
     if summary.changes:
         meta[session_turns.CHANGES_KEY] = to_builtins(summary.changes)
     meta |= {EPISODE: to_builtins(episode)} if episode else {}

@@ -81,7 +81,8 @@ def _begin_turn(home: Path, event: Event, flags: dict[str, str], *, is_first: bo
             _note_sensitive_prompt(entry, event.prompt, has_secret=has_secret)
         if offset and not is_first:
             entry.unchecked_offsets = [*entry.unchecked_offsets, offset][-_UNCHECKED_PROMPTS_MAX:]
-        if entry.transcript not in ("", event.transcript) and os.access(entry.transcript, os.F_OK):
+        is_truncated = event.host in DELETES_UNDONE_TURNS and offset < entry.saved_bytes
+        if is_truncated or (entry.transcript not in ("", event.transcript) and os.access(entry.transcript, os.F_OK)):
             entry.has_new_file = True
             entry.title = ""  # it may be that of the edited prompt
         entry.flags = resolved

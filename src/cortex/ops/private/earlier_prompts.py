@@ -1,4 +1,4 @@
-"""Saved sessions that quote the user's prompts, which hooks write only while nobody else can read the database.
+"""Saved sessions that quote the user's prompts, which earlier releases wrote while nobody else could read the database.
 
 Every step that gives others access calls `move_sessions` first: creating an API key, starting a server, setting a hub,
 and founding or joining a cluster.
