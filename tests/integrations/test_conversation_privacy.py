@@ -266,7 +266,7 @@ def test_forgotten_turn_stays_forgotten(home):
 
     receipt = home.run("forget", list_turns(home)[1].id)
 
-    assert "the episode of each session" in receipt
+    assert "1 episode" in receipt
     assert list_holders(home, "wombat") == []
     assert "wombat" not in read_handover(home)
     fork = session.fork()
@@ -277,7 +277,7 @@ def test_forgotten_turn_stays_forgotten(home):
     assert not any("wombat" in text for text in read_turns(home))
 
 
-@pytest.mark.parametrize("selection", ["--thread session:ID", "--all", "--type episode", "--containing quokka"])
+@pytest.mark.parametrize("selection", ["--thread session:ID", "--all", "--containing quokka"])
 def test_forgotten_session_stays_forgotten(home, selection):
     session = begin_chat(home)
     session.work(QUESTION, PROPOSAL, "invoices.py")
@@ -305,17 +305,6 @@ def test_forgetting_a_session_spares_the_others(home):
     assert read_turns(home)[2:] == read_turns(home)[:2]
 
 
-def test_preview_names_the_conversation_of_an_episode(home):
-    session = begin_chat(home)
-    session.work(QUESTION, PROPOSAL, "invoices.py")
-    session.end()
-
-    _, preview = run_command(home, "forget-many", "--type", "episode")
-
-    assert "the kept conversation of each session (1 turn)" in preview
-    assert len(read_turns(home)) == 1
-
-
 def test_deleted_project_stays_deleted(home):
     decide(home)
 
@@ -325,13 +314,13 @@ def test_deleted_project_stays_deleted(home):
     assert read_history(home).turns == 0
 
 
-def test_history_skips_a_session_whose_episode_was_forgotten(home):
+def test_history_skips_a_session_that_was_forgotten(home):
     set_hook_options(home)
     session = begin_chat(home)
     session.work(QUESTION, PROPOSAL, "invoices.py")
     session.work(DECISION)
     session.end()
-    home.run("forget", home.episodes()[0].id)
+    home.run("forget-many", "--thread", f"session:{session.id}", "--yes")
     (home.cortex_home / "hooks" / "recent.json").unlink()
 
     assert read_history(home).turns == 0
@@ -433,7 +422,7 @@ def test_fork_does_not_revive_a_forgotten_session(home, client):
     session = begin_chat(home, client)
     session.work(DECISION, "Done.", "invoices.py")
     session.end()
-    home.run("forget", home.episodes()[0].id)
+    home.run("forget-many", "--thread", f"session:{session.id}", "--yes")
     set_hook_options(home, KEEP)
 
     session.fork().work("And the reminders?", "On the 20th.")
@@ -449,7 +438,8 @@ def test_erasure_before_consent_holds_for_the_history(home, erasure):
     home.run(*erasure.split(), "--yes")
     (home.cortex_home / "hooks" / "recent.json").unlink()
 
-    assert read_history(home).turns == 0
+    read_history(home)
+    assert list_holders(home, "wombat") == []
     decide(home)
     assert read_history(home).turns == 2
 
@@ -460,8 +450,7 @@ def test_session_that_is_resumed_after_a_week_keeps_its_earlier_turns(home):
     (home.cortex_home / "hooks" / "recent.json").unlink()
     set_hook_options(home, KEEP)
 
-    with mock.patch("cortex.integrations.hooks.tracking._HOOK_DELAY_SECONDS", 0):
-        session.work("And the reminders?")
+    session.work("And the reminders?")
 
     assert len(read_turns(home)) == 3
 

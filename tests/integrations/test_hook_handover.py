@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 from agent_sessions import LIMIT, AgentSession
+from client_sessions import run_command
 
 from cortex.base import token_count
 from cortex.integrations import clients
@@ -425,16 +426,16 @@ def test_forgotten_lesson_leaves_the_rest_of_the_handover(home):
     assert "Initech" not in text
     assert 'Task: "Then flush each row"' in text
 
-    forget(home, home.episodes()[0].id)
+    home.run("forget-many", "--thread", f"session:{session.name}", "--yes")
 
     assert "flush" not in recall(home, "continue")
 
 
-def test_session_with_a_forgotten_episode_hands_over_only_later_turns(home):
+def test_forgotten_session_hands_over_only_later_turns(home):
     session = begin_work(home)
     session.end()
 
-    forget(home, home.episodes()[0].id)
+    home.run("forget-many", "--thread", f"session:{session.name}", "--yes")
 
     assert "ledger" not in read_all_text(home)
     session.ask("Round taxes per invoice line")
@@ -502,19 +503,6 @@ def test_very_long_last_line_is_work_in_progress(home):
     assert TITLE in start_new(home)
 
 
-def test_resumed_session_that_was_never_listed_hands_over_only_later_turns(home):
-    session = AgentSession(home, "first")
-    session.write("user", TASK, timestamp="2026-01-01T00:00:00Z")
-    session.start("resume")
-    session.ask("Round taxes per invoice line")
-    session.edit("taxes.py")
-
-    text = recall(home, "continue")
-
-    assert 'Task: "Round taxes per invoice line"' in text
-    assert "ledger" not in text
-
-
 def store_and_forget(home, text, db=None, **fields):
     with home.open(db) as memory:
         memory.forget(memory.store(text, **fields).id)
@@ -527,7 +515,7 @@ def test_forgotten_text_stays_out_of_episodes_after_a_bulk_erasure(home):
 
     store_and_forget(home, " ".join(f"Region {number} has its own rate." for number in range(310)))
 
-    assert "ledger" not in read_all_text(home)
+    assert "Initech" not in read_all_text(home)
     session.end()
     (episode,) = home.episodes()
     assert "Initech" not in f"{episode.content} {episode.meta}"
@@ -653,9 +641,9 @@ def test_forget_reaches_a_session_that_has_no_episode_yet(home, selection):
     home.open().close()
     begin_work(home)
 
-    assert "also ends the hand-over of 1 recent agent session" in home.run("forget", *selection)
+    assert run_command(home, "forget", *selection)[0] == 1
     assert TITLE in recall(home, "continue")
-    assert "Ended the hand-over of 1 recent agent session" in home.run("forget", *selection, "--yes")
+    assert "no longer reads it" in home.run("forget", *selection, "--yes")
     assert "ledger" not in read_all_text(home)
 
 

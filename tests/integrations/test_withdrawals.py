@@ -19,6 +19,7 @@ from kept_chats import (
 from test_conversation_privacy import read_history
 
 from cortex.memory.erasure import forgotten_phrases
+from cortex.memory.facts.text_lines import split_words
 
 REMARK = "From now on, never deploy on Thursdays, because I have chemotherapy that day."
 ILLNESS = "Greta Olsen's account is late because she has leukemia. Send the reminder anyway."
@@ -136,7 +137,7 @@ def test_imported_messages_go_with_their_turn(home):
 
     assert "2 imported messages" in receipt
     assert list_holders(home, "chemotherapy") == []
-    assert "Mondays" in home.run("search", "quokka invoices", "--type", "message")
+    assert "Mondays" in home.run("search", "quokka invoices", "--type", "message", "--json")
 
 
 def test_phrase_stays_out_of_learn_and_of_the_history(home):
@@ -177,7 +178,7 @@ def test_phrase_outlives(home, event):
         "restore": f"restore {backup}",
     }
 
-    home.run(*commands[event].split())
+    assert run_command(home, *commands[event].split())[0] == 0
 
     home.environ["CORTEX_PROJECT"] = "billing" if event == "rename" else "here"
     assert read_history(home).turns == (event != "delete")
@@ -225,3 +226,12 @@ def test_substring_is_masked_with_its_sentence(phrase, text, masked):
     phrases = forgotten_phrases.SaltedPhrases([(forgotten_phrases.hash_substring(phrase), lambda _: True)])
 
     assert forgotten_phrases.mask_text(text, 0, [phrases.find]) == masked
+
+
+def test_truncated_copy_of_a_sentence_is_masked():
+    words = split_words("the zeppelin server is too slow for this test")
+    phrases = forgotten_phrases.SaltedPhrases([(forgotten_phrases.hash_sentence(words), lambda _: True)])
+
+    masked = forgotten_phrases.mask_text("Found: “Hi. The Zeppelin server is too slow fo…”", 0, [phrases.find])
+
+    assert masked == "Found: “Hi. [forgotten]”"

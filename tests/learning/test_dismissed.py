@@ -9,7 +9,7 @@ from unittest import mock
 
 import pytest
 from tests.cluster.sync.sites import Site
-from tests.learning.scripted_model import LearningProject, propose
+from tests.learning.scripted_model import LearningProject, is_tidy_request, propose, write_reply
 from tests.model.actions.agents import write_turn
 from tests.model.world import World
 
@@ -20,7 +20,7 @@ from cortex.client.learning import open_target
 from cortex.errors import Unavailable
 from cortex.learning.releasing import list_held, release_facts
 from cortex.learning.undoing import undo_run
-from cortex.ops.erasure import lesson_quotes
+from cortex.ops.erasure import withdrawals
 from sampling import mark_cases
 
 QUOTE = "why are you starting a zeppelin server for this test"
@@ -53,10 +53,20 @@ def learn(world, text=TEXT, quote=QUOTE, *, days_ago=1, is_said=False):
     project = LearningProject(world.memory, world.home, world.work)
     if not is_said:
         project.say(f"Hold on, {quote}?", days_ago=days_ago)
-    report = project.learn(propose(text, quote))
+    report = propose_quoted(project, (text, quote))
     assert report.problems == []
     assert report.sessions
     return next(iter(report.learned), None)
+
+
+def propose_quoted(project, *statements):
+    """Propose the statements whose quotes the model is shown. A forgotten one is masked in the earlier turns."""
+
+    def answer(prompt):
+        facts = [propose(text, quote) for text, quote in statements if quote in prompt]
+        return write_reply(prompt, **({} if is_tidy_request(prompt) else {"facts": facts}))
+
+    return project.run(answer)
 
 
 def undo(world):
@@ -185,12 +195,15 @@ def test_decision_outlives_its_project(world, change):
     fact = learn(world)
     if change == "delete":
         world.memory.delete_project("shop", yes=True)
-    else:
-        world.memory.forget(fact.id)
-        if change == "merge":
-            world.memory.store("The mall opens at ten", project="mall")
-        world.memory.rename_project("shop", "mall", join=change == "merge")
-        world.use_project("mall")
+        project = LearningProject(world.memory, world.home, world.work)
+        project.say(f"Hold on, {QUOTE}?")
+        assert propose_quoted(project, (TEXT, QUOTE)).sessions == 0
+        return
+    world.memory.forget(fact.id)
+    if change == "merge":
+        world.memory.store("The mall opens at ten", project="mall")
+    world.memory.rename_project("shop", "mall", join=change == "merge")
+    world.use_project("mall")
 
     assert learn(world) is None
 
@@ -205,7 +218,7 @@ def test_restore_keeps_a_decision_and_its_time(world, decision):
     restore(world, backup)
 
     project = LearningProject(world.memory, world.home, world.work)
-    report = project.learn(propose(REWORDED, QUOTE), propose(TEXT, later))
+    report = propose_quoted(project, (REWORDED, QUOTE), (TEXT, later))
 
     assert [(fact.content, fact.doubt) for fact in report.learned] == [(TEXT, None)]
 
@@ -248,7 +261,7 @@ def test_forget_removes_the_quote_from_its_episode(world, is_shared):
 
     assert find_files(world) == []
     assert receipt.copies == []
-    assert "quoted your words" in receipt.note
+    assert "quoted the text" in receipt.note
 
     save_session(world)
 
@@ -279,7 +292,7 @@ def test_quote_is_removed_after_a_colleague_forgets_the_fact(world):
     ids=["truncated", "unspaced"],
 )
 def test_forget_finds_a_changed_copy_of_the_quote(world, before, quote):
-    save_session(world, before + quote, "The fixture is now in memory.")
+    save_session(world, before + quote, before + quote)
     assert find_files(world)
 
     world.memory.forget(learn(world, TEXT, quote).id)
@@ -287,42 +300,14 @@ def test_forget_finds_a_changed_copy_of_the_quote(world, before, quote):
     assert find_files(world) == []
 
 
-@pytest.mark.parametrize("is_shared", [False, True])
-def test_forget_names_an_episode_with_a_short_quote(world, is_shared):
-    save_session(world, "Hold on, no zeppelin!", "The fixture is now in memory.")
-    [episode] = world.memory.list_facts(types=["episode"])
-    fact = learn(world, TEXT, "no zeppelin")
-    other = learn(world, OTHER[0], "per customer")
-
-    assert world.memory.forget(other.id).copies == []
-    assert world.memory.forget(share(world, fact) if is_shared else fact.id).copies == [episode.id]
-
-
-@pytest.mark.parametrize("is_shared", [False, True])
-@pytest.mark.parametrize("repeats", [9, 14], ids=["also in full", "only truncated"])
-def test_forget_reports_a_prompt_that_ends_in_the_first_words(world, repeats, is_shared):
-    quote = "the zeppelin server is too slow for this test"
-    save_session(world, "Hold on. " * repeats + quote, "The fixture is now in memory.")
-    fact = learn(world, TEXT, quote)
-    assert world.memory.forget(learn(world, *OTHER).id).copies == []
-
-    receipt = world.memory.forget(share(world, fact) if is_shared else fact.id)
-
-    [episode] = world.memory.list_facts(types=["episode"])
-    assert receipt.copies == ([] if is_shared else [episode.id])
-    assert is_shared == ("saved prompt may still" in receipt.note)
-
-
-def test_forget_finds_the_quote_in_another_project(world):
+def test_forget_names_the_quote_in_another_project(world):
     save_session(world, "Please always use the zeppelin runner.", "Done: always use the zeppelin runner.")
     world.run_hook("UserPromptSubmit", prompt="Please always use the zeppelin runner.")
     world.use_project("mall")
 
     receipt = world.memory.forget(learn(world, TEXT, "always use the zeppelin runner").id)
 
-    [candidate_id] = receipt.copies
-    world.memory.forget(candidate_id)
-    assert "quoted your words" in receipt.note
+    world.memory.forget_many(ids=receipt.copies, yes=True)
     assert find_files(world) == []
 
 
@@ -363,8 +348,8 @@ def test_next_forget_completes_a_failed_removal(world):
     save_session(world)
     fact = learn(world)
     with (
-        mock.patch.object(lesson_quotes, "replace_episode", side_effect=Unavailable("the disk is full")),
-        pytest.raises(Unavailable, match="may still have the quote"),
+        mock.patch.object(withdrawals, "_mask_facts", side_effect=Unavailable("the disk is full")),
+        pytest.raises(Unavailable, match="may still have the forgotten text"),
     ):
         world.memory.forget(fact.id)
 

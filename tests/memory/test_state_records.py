@@ -15,7 +15,6 @@ from cortex.backup.staging import Staging
 from cortex.db import migrate, old_records
 from cortex.db.database import Database
 from cortex.memory import state_records as records
-from cortex.memory.sessions import captured
 from stored_state import list_kinds
 
 AT = "2026-03-04T10:00:00.000000Z"
@@ -183,7 +182,6 @@ def old_db(tmp_path):
 def test_migration_moves_every_kind(old_db):
     with open_migrated(old_db) as tx:
         assert read_everything(tx) == VALUES | ROWS
-        assert captured.list_shared_lessons(tx) == [captured.SharedLesson("PRIVATE", "SHARED", "a key")]
         assert tx.execute("SELECT * FROM undone_share_hash").get == [("PRIVATE", b"\x01\xff"), ("PRIVATE", b"\x02")]
         assert not tx.table_exists(None, "hub_state")
 

@@ -113,7 +113,7 @@ def test_failing_place_does_not_stop_the_others(home: Path, monkeypatch: pytest.
 
     fact_id = store(TEXT, "--private")
     queue_rule(home, "rule.json")
-    monkeypatch.setattr("cortex.ops.erasure.lesson_quotes.remove_quotes", fail)
+    monkeypatch.setattr("cortex.ops.erasure.withdrawals.settle_erasure", fail)
 
     with cortex.open() as memory:
         with pytest.raises(cortex.Unavailable, match="server is down"):

@@ -27,6 +27,7 @@ from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import Fact
 from cortex.memory.projects.projects import ProjectRename
 from cortex.memory.sessions import captured, kept_sessions, session_turns, turn_links, turns
+from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.versions import histories
 from cortex.ops import kept_turns
@@ -44,6 +45,10 @@ _SAVED = f"SELECT r.log, {lookup.COLUMNS} FROM project AS p CROSS JOIN revision 
 _CAPTURED = (
     f"SELECT fact_id, ifnull(meta ->> '$.{captured.SESSION_KEY}', meta ->> '$.{captured.STATED_IN_KEY}') AS session,"
     f" valid_from FROM revision WHERE type <> '{turns.TYPE}' AND typeof(session) = 'text'"
+)
+_QUOTING = (
+    f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE {turns.IS_NO_TURN} AND (instr(r.meta, '{QUOTE_KEY}')"
+    f" OR instr(r.tags, '{captured.RULE_TAG}') OR instr(r.tags, '{captured.LESSON_TAG}'))"
 )
 _WAS_STORED_IN = "SELECT 1 FROM transactions WHERE subject = ? AND project = ?"
 
@@ -104,9 +109,13 @@ class Coverage:
         periods += [one.period for one in self._records[WITHDRAWN_SESSION] if one.id == ids.uuid8(session_id)]
         return any(period.covers(began) for period in periods)
 
-    def may_concern(self, session_id: str, project: str) -> bool:
-        has_turn = hash_key(kept_sessions.make_session_key(session_id)) in self._sessions
-        return has_turn or bool(self._list_finders(project)) or self.covers_session(session_id, project, 0)
+    def outdates_title(self, entry: RecentSession) -> bool:
+        """A truncated title may end in a part of a phrase. Finding a new title means reading the whole transcript."""
+        if hash_key(kept_sessions.make_session_key(entry.session)) in self._sessions:
+            return True
+        is_cut = entry.title.endswith("…") and bool(self._list_finders(entry.project))
+        is_masked = self.mask(entry.title, entry.project, 0) != entry.title
+        return is_cut or is_masked or self.covers_session(entry.session, entry.project, entry.began_at)
 
     def _read_shares(self, tx: Tx, private: LocalStore) -> None:
         fact_ids = defaultdict(set)
@@ -144,6 +153,9 @@ class Coverage:
             elif self.has_phrase(fact):
                 # A candidate is one sentence of a prompt, so nothing of it would remain.
                 (masked.add if is_episode or fact.type == turns.TYPE else copies.erased.append)(fact.id)
+        if self._shared_lines:  # the plan could not search for the text of those facts
+            quoting = (lookup.decode_fact(row) for row in tx.execute(_QUOTING).fetchall())
+            copies.spared |= {fact.id: "quotes" for fact in quoting if self.has_phrase(fact)}
         copies.erased = list(dict.fromkeys(copies.erased))
         copies.masked = [lookup.get_current(tx, fact_id) for fact_id in sorted(masked.difference(copies.erased))]
         return copies

@@ -62,13 +62,14 @@ _ERRORS: dict[FailedStep, str] = {
     "activity": "This machine's activity record may still contain fact ids ({}). Run `cortex activity` to clear them.",
 }
 # Why a fact stays, although it came from a forgotten turn or has its text.
-type Reason = Literal["shared", "pinned", "edited", "restated", "repeats"]
+type Reason = Literal["shared", "pinned", "edited", "restated", "repeats", "quotes"]
 _REASONS: dict[Reason, str] = {
     "shared": "Not erased, because you shared it",
     "pinned": "Not erased, because it is pinned",
     "edited": "Not erased, because it was edited by hand",
     "restated": "Not erased, because another turn states it too",
     "repeats": "Other turns repeat some of the text, and are not erased",
+    "quotes": "Other facts still contain some of the text, and are not erased",
 }
 
 
@@ -287,11 +288,10 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
 def _describe_copies(outcome: ErasureOutcome) -> Iterator[str]:
     for thread in outcome.threads:
         yield f"The episode's session is not forgotten: to forget it too, run `cortex forget --thread {thread}`."
+    reasons = dict.fromkeys(outcome.copies, "quotes") | outcome.spared
     for reason, sentence in _REASONS.items():
-        if spared := _drop_erased(outcome, [fact_id for fact_id, own in outcome.spared.items() if own == reason]):
+        if spared := _drop_erased(outcome, [fact_id for fact_id, own in reasons.items() if own == reason]):
             yield f"{sentence}: {_format_ids(spared)}."
-    if copies := _drop_erased(outcome, [fact_id for fact_id in outcome.copies if fact_id not in outcome.spared]):
-        yield f"Other facts still contain some of the text, and are not erased: {_format_ids(copies)}."
 
 
 def _describe_traces(outcome: ErasureOutcome) -> Iterator[str]:

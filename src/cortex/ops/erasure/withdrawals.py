@@ -351,7 +351,7 @@ def _clean_hook_files(erasure: Erasure, coverage: Coverage) -> None:
         return "" if coverage.covers_session(session_id, project, at) else coverage.mask(text, project, at)
 
     def is_affected(entry: RecentSession) -> bool:
-        return entry.uses_memory(settings) and coverage.may_concern(entry.session, entry.project)
+        return entry.uses_memory(settings) and coverage.outdates_title(entry)
 
     left = erasure.outcome.files_left
     left += [path for path in save_queue.withdraw_entries(settings, clean_text) if path not in left]
