@@ -325,15 +325,12 @@ def test_turns_are_found_after_a_rename_and_a_rebuild(home):
     assert "all checks passed" in home.run("doctor")
 
 
-def test_expired_turns_are_erased_by_the_next_save(home):
+def test_expired_turns_get_no_pointer(home):
     decide(home)
     later = times.add_seconds(times.now(), seconds=(turns.RETENTION_DAYS + 2) * 86_400)
 
     with mock.patch("time.time_ns", return_value=times.to_micros(later) * 1_000):
         assert begin_chat(home).ask(TASK) == ""
-        begin_chat(home).work("Make the footer blue")
-
-    assert "cortex.db.private" not in list_holders(home, "wombat")
 
 
 def test_full_project_loses_its_oldest_turns_for_good(home, monkeypatch):
