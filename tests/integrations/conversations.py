@@ -1,11 +1,12 @@
-"""Conversations of several turns with real Claude Code and Codex, which a test can rewind and fork."""
+"""Conversations of several turns with real clients, which a test can rewind, fork, compress and copy."""
 
 import json
 import os
 import signal
 import subprocess
 import uuid
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -29,6 +30,12 @@ def list_user_texts(messages: list[Json]) -> list[str]:
     return texts
 
 
+def build_claude_environ(home: Path, model: ScriptedModel, **variables: str) -> dict[str, str]:
+    api = {"ANTHROPIC_BASE_URL": model.url, "ANTHROPIC_API_KEY": "mock", "ENABLE_TOOL_SEARCH": "false"}
+    network = {"HTTPS_PROXY": model.url, "NO_PROXY": "127.0.0.1", "MCP_CONNECT_TIMEOUT_MS": "60000"}
+    return real.build_environ(home, CORTEX_ATTENDED="1", **api, **network, **variables)
+
+
 class ClaudeConversation:
     """A session of Claude Code. Each turn is a headless process that counts as attended by a person."""
 
@@ -41,13 +48,11 @@ class ClaudeConversation:
         self._last_answer = ""
         self._answers_before: dict[str, str] = {}
 
-    def ask(self, prompt: str) -> None:
+    def ask(self, prompt: str, **variables: str) -> None:
         """Run one turn to its end."""
-        api = {"ANTHROPIC_BASE_URL": self.model.url, "ANTHROPIC_API_KEY": "mock", "ENABLE_TOOL_SEARCH": "false"}
-        network = {"HTTPS_PROXY": self.model.url, "NO_PROXY": "127.0.0.1", "MCP_CONNECT_TIMEOUT_MS": "60000"}
         done = subprocess.run(
             ["claude", "-p", prompt, *self._options, "--allowedTools", "Bash,Write,EnterWorktree,ExitWorktree"],
-            env=real.build_environ(self._home, CORTEX_ATTENDED="1", **api, **network),
+            env=build_claude_environ(self._home, self.model, **variables),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=_TIMEOUT_SECONDS,
@@ -70,6 +75,22 @@ class ClaudeConversation:
         self._session = str(uuid.uuid4())
         self._options += ["--fork-session", "--session-id", self._session]
 
+    @contextmanager
+    def open_window(self) -> Iterator[Callable[[str], None]]:
+        """Open the session in a process that stays, and yield the function that runs a turn in it."""
+        streams = ["--input-format", "stream-json", "--output-format", "stream-json", "--verbose"]
+        command = ["claude", "-p", *self._options, *streams]
+        self._options = ["--resume", self._session]
+        with _start_client(command, build_claude_environ(self._home, self.model)) as process:
+
+            def ask(prompt: str) -> None:
+                message = {"type": "user", "message": {"role": "user", "content": prompt}}
+                print(json.dumps(message), file=process.stdin, flush=True)
+                assert process.stdout
+                assert any(json.loads(line)["type"] == "result" for line in process.stdout), "claude exited"
+
+            yield ask
+
     def find_transcript(self) -> Path:
         (path,) = self._home.glob(f".claude/projects/*/{self._session}.jsonl")
         return path
@@ -87,7 +108,7 @@ class CodexConversation:
         self.model = model
         self._process = process
         self._calls = 0
-        self._finished_turns = 0
+        self._notifications: Counter[str] = Counter()
         self._prompts: list[str] = []
         self._turns: dict[str, str] = {}
         client = {"name": "editor", "version": "1"}
@@ -116,6 +137,18 @@ class CodexConversation:
         """Go on in a new thread that has the same history."""
         self._thread = self._call("thread/fork", threadId=self._thread["id"])["thread"]
 
+    def import_sessions(self) -> None:
+        """Copy Claude Code's recent sessions, as `/import` does."""
+        found = self._call("externalAgentConfig/detect", includeHome=True, cwds=[str(Path.cwd())])["items"]
+        items = [item for item in found if item["itemType"] == "SESSIONS"]
+        self._call_and_wait("externalAgentConfig/import/completed", "externalAgentConfig/import", migrationItems=items)
+
+    def resume_copy(self, original: Path) -> None:
+        """Go on in the thread that was imported from this transcript."""
+        records = json.loads((Path.home() / ".codex/external_agent_session_imports.json").read_bytes())["records"]
+        (thread,) = [record["imported_thread_id"] for record in records if Path(record["source_path"]) == original]
+        self._thread = self._call("thread/resume", threadId=thread)["thread"]
+
     def find_transcript(self) -> Path:
         """Return the file to which Codex now writes."""
         return Path(self._thread["path"])
@@ -133,9 +166,12 @@ class CodexConversation:
         self._call("config/batchWrite", edits=[edit], reloadUserConfig=True)
 
     def _run_turn(self, method: str, **params: Any) -> Json:
-        finished_before = self._finished_turns
-        result = self._call(method, threadId=self._thread["id"], **params)
-        while self._finished_turns == finished_before:
+        return self._call_and_wait("turn/completed", method, threadId=self._thread["id"], **params)
+
+    def _call_and_wait(self, notification: str, method: str, **params: Any) -> Json:
+        count_before = self._notifications[notification]
+        result = self._call(method, **params)
+        while self._notifications[notification] == count_before:
             self._receive()
         return result
 
@@ -156,9 +192,33 @@ class CodexConversation:
         line = self._process.stdout.readline()
         assert line, "codex app-server exited"
         message: Json = json.loads(line)
-        if message.get("method") == "turn/completed":
-            self._finished_turns += 1
+        self._notifications[message.get("method", "")] += 1
         return message
+
+
+class GeminiConversation:
+    """A session of Gemini CLI as an editor drives it, with the Agent Client Protocol. It stays in one process."""
+
+    def __init__(self, process: subprocess.Popen[str], model: ScriptedModel) -> None:
+        self.model = model
+        self._process = process
+        self._calls = 0
+        self._call("initialize", protocolVersion=1, clientCapabilities={})
+        self._session = self._call("session/new", cwd=str(Path.cwd()), mcpServers=[])["sessionId"]
+
+    def ask(self, prompt: str) -> None:
+        """Run one turn to its end."""
+        self._call("session/prompt", sessionId=self._session, prompt=[{"type": "text", "text": prompt}])
+
+    def _call(self, method: str, **params: Any) -> Json:
+        self._calls += 1
+        request = {"jsonrpc": "2.0", "id": self._calls, "method": method, "params": params}
+        print(json.dumps(request), file=self._process.stdin, flush=True)
+        assert self._process.stdout
+        messages = (json.loads(line) for line in self._process.stdout if line.startswith("{"))
+        response = next(message for message in messages if message.get("id") == self._calls and "method" not in message)
+        assert "error" not in response, response
+        return dict(response["result"])
 
 
 Conversation = ClaudeConversation | CodexConversation
@@ -178,17 +238,30 @@ def open_codex(home: Path, *calls: ToolCall) -> Iterator[CodexConversation]:
         # A busy machine must not reach the limit for the MCP server's start.
         settings = ('sandbox_mode="workspace-write"', 'approval_policy="never"', "mcp_optional_startup_grace_ms=60000")
         options = [f"--config={setting}" for setting in (*real.list_codex_settings(model.url), *settings)]
-        with subprocess.Popen(
-            ["codex", "app-server", *options],
-            env=real.build_environ(home, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1"),
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            text=True,
-            start_new_session=True,
-        ) as process:
-            try:
-                yield CodexConversation(process, model)
-                process.communicate(timeout=_TIMEOUT_SECONDS)
-            finally:
-                if process.poll() is None:
-                    os.killpg(process.pid, signal.SIGKILL)
+        environ = real.build_environ(home, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1")
+        with _start_client(["codex", "app-server", *options], environ) as process:
+            yield CodexConversation(process, model)
+
+
+@contextmanager
+def open_gemini(home: Path) -> Iterator[GeminiConversation]:
+    with serve_model([]) as model:
+        api = {"GOOGLE_GEMINI_BASE_URL": model.url, "GEMINI_API_KEY": "mock"}
+        environ = real.build_environ(home, HTTPS_PROXY=model.url, NO_PROXY="127.0.0.1", **api)
+        with _start_client(["gemini", "--model", "gemini-2.5-flash", "--acp"], environ) as process:
+            yield GeminiConversation(process, model)
+            os.killpg(process.pid, signal.SIGTERM)  # it outlives its input while an MCP server runs
+
+
+@contextmanager
+def _start_client(command: list[str], environ: dict[str, str]) -> Iterator[subprocess.Popen[str]]:
+    """Run a client that reads messages, and close its input when the block ends."""
+    with subprocess.Popen(
+        command, env=environ, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
+    ) as process:
+        try:
+            yield process
+            process.communicate(timeout=_TIMEOUT_SECONDS)
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)

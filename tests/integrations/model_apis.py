@@ -53,7 +53,8 @@ class ScriptedModel:
 
     `first_request` is the first one that offers any tool. In Codex's code mode, `declarations` replaces `tools`.
     The model says `remark` before its last call. `ending` is its response once all calls are done, which sets `is_done`.
-    `answer` is the text of that response.
+    `answer` is the text of that response. Gemini CLI is told that its request had `prompt_tokens`, and gets `summary`
+    when it compresses the conversation.
     """
 
     calls: list[ToolCall]
@@ -65,6 +66,8 @@ class ScriptedModel:
     requests: list[str] = field(default_factory=list)
     remark: str = ""
     answer: str = "Done."
+    prompt_tokens: int = 1
+    summary: str = ""
     ending: Literal["answer", "limit", "silence"] = "answer"
     is_done: threading.Event = field(default_factory=threading.Event)
 
@@ -189,7 +192,12 @@ def gemini_events(model: ScriptedModel, request: Json) -> list[Json]:
     call = model.next_call(tools, results)
     part = {"functionCall": {"name": call[0], "args": call[1]}} if call else {"text": model.answer}
     said = [{"text": remark}] if (remark := model.get_remark()) else []
-    return [{"candidates": [{"content": {"role": "model", "parts": [*said, part]}, "finishReason": "STOP"}]}]
+    return [make_gemini_response([*said, part], model.prompt_tokens)]
+
+
+def make_gemini_response(parts: list[Json], prompt_tokens: int = 1) -> Json:
+    candidate = {"content": {"role": "model", "parts": parts}, "finishReason": "STOP"}
+    return {"candidates": [candidate], "usageMetadata": {"promptTokenCount": prompt_tokens}}
 
 
 def chat_events(model: ScriptedModel, request: Json) -> list[Json]:
@@ -232,6 +240,9 @@ def serve_model(calls: list[ToolCall], **script: Any) -> Iterator[ScriptedModel]
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["content-length"]))
             api = next((api for end, api in APIS.items() if self.path.partition("?")[0].endswith(end)), None)
+            if model.summary and self.path.endswith(":generateContent"):
+                self.send_json(make_gemini_response([{"text": model.summary}]))
+                return
             if api is None:
                 self.send_error(404)
                 return
@@ -246,6 +257,12 @@ def serve_model(calls: list[ToolCall], **script: Any) -> Iterator[ScriptedModel]
                 self.send_limit(LIMITS[api])
             else:
                 is_closing.wait()
+
+        def send_json(self, response: Json) -> None:
+            self.send_response(200)
+            self.send_header("content-type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(response).encode())
 
         def send_limit(self, error: Json) -> None:
             self.send_response(429)
