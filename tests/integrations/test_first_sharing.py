@@ -26,6 +26,15 @@ def save(home: Home, name: str = "first") -> AgentSession:
     return session
 
 
+def save_with_prompt(home: Home) -> AgentSession:
+    """Save a session, and give its episode the title that release 0.4.0 gave it."""
+    session = save(home)
+    (episode,) = home.episodes()
+    with home.open() as memory:
+        memory.revise(episode.id, "Quokka Jones is about to be fired\n" + episode.content.partition("\n")[2])
+    return session
+
+
 def initialize(home: Home) -> str:
     with home.open() as memory:
         return memory.init().api_key
@@ -54,7 +63,7 @@ def read_private(home: Home) -> str:
 
 
 def test_new_api_key_moves_earlier_prompts(home: Home) -> None:
-    save(home)
+    save_with_prompt(home)
     home.store("Exports are streamed")
 
     output = home.run("key", "create", "--name", "ben")
@@ -79,7 +88,7 @@ def test_sessions_without_prompts_stay_shared(home: Home) -> None:
 
 
 def test_moved_session_continues_in_the_private_database(home: Home) -> None:
-    session = save(home)
+    session = save_with_prompt(home)
     home.run("key", "create", "--name", "ben")
 
     session.ask("Now quote the semicolons for Quokka")
@@ -93,7 +102,7 @@ def test_moved_session_continues_in_the_private_database(home: Home) -> None:
 
 def test_key_from_init_reads_no_prompts(home: Home) -> None:
     key = initialize(home)
-    save(home)
+    save_with_prompt(home)
 
     with serve(home) as url:
         save(home, "second")
@@ -105,7 +114,7 @@ def test_key_from_init_reads_no_prompts(home: Home) -> None:
 
 
 def test_server_without_keys_keeps_prompts_until_init(home: Home) -> None:
-    save(home)
+    save_with_prompt(home)
 
     with serve(home) as url:
         assert home.private_facts() == []
@@ -118,7 +127,7 @@ def test_server_without_keys_keeps_prompts_until_init(home: Home) -> None:
 
 
 def test_server_with_sign_in_has_no_prompts(home: Home) -> None:
-    save(home)
+    save_with_prompt(home)
     sign_in = {
         "CORTEX_SERVE_PUBLIC_URL": "http://127.0.0.1:8484",
         "CORTEX_OIDC_ISSUER": "http://127.0.0.1:8484/issuer",
@@ -136,7 +145,7 @@ def test_server_with_sign_in_has_no_prompts(home: Home) -> None:
 
 
 def test_hub_gets_no_prompts_with_shared_episodes(home: Home, own_node: Node) -> None:
-    save(home)
+    save_with_prompt(home)
 
     with home.open() as memory:
         notes = memory.set_hub(own_node.url, key=own_node.key, episodes="shared").notes
@@ -148,7 +157,7 @@ def test_hub_gets_no_prompts_with_shared_episodes(home: Home, own_node: Node) ->
 
 @needs_program("etcd")
 def test_new_cluster_gets_no_prompts(home: Home) -> None:
-    save(home)
+    save_with_prompt(home)
 
     with home.open() as memory:
         assert MOVED in " ".join(memory.cluster_init().notes)

@@ -22,7 +22,7 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms
 from cortex.memory.search.near_duplicates import measure_likeness
-from cortex.memory.sessions import kept_sessions, session_turns
+from cortex.memory.sessions import episode_prompts, kept_sessions, session_turns
 from cortex.memory.sessions.session_turns import SavedTurn, TurnChanges
 
 # A briefing looks up this many names of a query, and compares this many changes to see if a name is ambiguous.
@@ -38,7 +38,7 @@ def read_candidates(source: FactSource, view: TimeView, place: str, private: Fac
     """Yield the episodes that may have changed `place`, latest first, with the prompts that `private` keeps."""
     literal = choose_literal(place.partition(":")[0] or place)
     facts = queries.read_facts(source.tx, model.EPISODE, source.filters, view, touching=literal)
-    return (session_turns.join_prompts(private, view, fact) for fact in facts) if place else facts
+    return (episode_prompts.join_prompts(private, view, fact) for fact in facts) if place else facts
 
 
 def find_changes(candidates: Iterable[Fact], place: str) -> Iterator[Episode]:

@@ -7,8 +7,8 @@ identifier counts. The weights were tuned on recorded sessions (docs/reference/a
 
 import math
 import unicodedata
-from collections.abc import Callable, Sequence
-from functools import cached_property, partial
+from collections.abc import Sequence
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cortex.base import limits, times
@@ -86,10 +86,6 @@ class _Episode(NamedTuple):
     tx: Tx
     reader: Reader
     row: int
-    join_prompts: Callable[[Fact], Fact]
-
-    def read_fact(self) -> Fact:
-        return self.join_prompts(gated.read_row(self.tx, self.reader, self.row, limits.RECALL_FACT_CHARS))
 
 
 def match_turns(
@@ -100,16 +96,16 @@ def match_turns(
     episodes = _list_latest_episodes(sources, view) if vectors or terms.list_identifiers(request) else []
     if not episodes:
         return []
-    matcher = _TurnMatcher(request, episodes, str(view.as_of))
+    matcher = _TurnMatcher(request, episodes, sources[-1], view)
     matches = matcher.match_identifiers()
     if vectors is not None:
         matches = [match for match in matches if match.score >= IDENTIFIER_SCORE_MIN]
         hits = []
         for (tx, filters), search in zip(sources, vectors.prompt, strict=False):
-            if rows := {episode.row: episode for episode in episodes if episode.tx is tx}:
+            if rows := [episode.row for episode in episodes if episode.tx is tx]:
                 narrow = build_vector_filter(filters, view, None)
-                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=list(rows), each_passage=True)
-                hits += [(vectors.rescale_hit(hit), rows[hit.revision_id]) for hit in nearest]
+                nearest = search(tx, PASSAGE, _SEARCH_DEPTH, narrow, among=rows, each_passage=True)
+                hits += [(vectors.rescale_hit(hit), _Episode(tx, filters.reader, hit.revision_id)) for hit in nearest]
         hits.sort(key=lambda pair: -pair[0].cosine)
         matches += matcher.match_nearest(hits, is_foreign=vectors.is_foreign)
     best: dict[str, PromptMatch] = {}
@@ -148,13 +144,12 @@ def _list_code_names(answer: str) -> list[str]:
 
 def _list_latest_episodes(sources: Sequence[FactSource], view: TimeView) -> list[_Episode]:
     dated = []
-    join = partial(session_turns.join_prompts, sources[-1], view)
     for tx, filters in sources:
         narrow = build_vector_filter(filters, view, None)
         sql = f"{_LATEST} AND {narrow.sql} ORDER BY r.valid_from DESC LIMIT {EPISODES_MAX}"
         for number in filters.find_project_numbers(tx) or ():
             rows: Any = tx.execute(sql, narrow.bindings | {"place": number})
-            dated += [(valid_from, _Episode(tx, filters.reader, row, join)) for valid_from, row in rows]
+            dated += [(valid_from, _Episode(tx, filters.reader, row)) for valid_from, row in rows]
     dated.sort(key=lambda pair: pair[0], reverse=True)
     return [episode for _, episode in dated[:EPISODES_MAX]]
 
@@ -168,11 +163,8 @@ def _list_turns(fact: Fact) -> list[SavedTurn]:
     return [turn for turn in turns if not _RECEIPT().match(turn.answer)]
 
 
-def _locate_turns(episode: _Episode, hits: list[VectorHit]) -> list[tuple[VectorHit, Fact, SavedTurn]]:
+def _locate_turns(fact: Fact, hits: list[VectorHit]) -> list[tuple[VectorHit, Fact, SavedTurn]]:
     """Pair each turn with the first hit that covers it. A vector from an earlier version may cover several turns."""
-    if not hits:
-        return []
-    fact = episode.read_fact()
     located = []
     for turn in _list_turns(fact):
         covering = [hit for hit in hits if turn.start < hit.end and hit.start < turn.end]
@@ -182,8 +174,10 @@ def _locate_turns(episode: _Episode, hits: list[VectorHit]) -> list[tuple[Vector
 
 
 class _TurnMatcher:
-    def __init__(self, request: str, episodes: list[_Episode], now: str) -> None:
-        self._now = times.parse(now)
+    def __init__(self, request: str, episodes: list[_Episode], private: FactSource, view: TimeView) -> None:
+        self._now = times.parse(str(view.as_of))
+        self._private = private
+        self._view = view
         self._request = request
         self._episodes = episodes
         self._reader = TermReader(request)
@@ -199,7 +193,8 @@ class _TurnMatcher:
         close = [(hit, episode) for hit, episode in hits[:_SCORED_TURNS] if hit.cosine >= COSINE_MIN]
         near = []
         for episode in nearest:
-            near += _locate_turns(episode, [hit for hit, other in close if other == episode])
+            if own := [hit for hit, other in close if other == episode]:
+                near += _locate_turns(self._read_episode(episode), own)
         if self._is_routine([turn for _, _, turn in near]):
             return []
         matches = []
@@ -220,11 +215,17 @@ class _TurnMatcher:
             if len(episodes) <= RARE_EPISODES_MAX:
                 matches += [
                     PromptMatch(fact, turn.answer, self._weigh_shared_words(turn) - self._compute_penalty(fact, turn))
-                    for fact in map(_Episode.read_fact, episodes)
+                    for fact in map(self._read_episode, episodes)
                     for turn in _list_turns(fact)
                     if name in _list_code_names(turn.answer) and not self._is_routine([turn])
                 ]
         return matches
+
+    def _read_episode(self, episode: _Episode) -> Fact:
+        from cortex.memory.sessions.episode_prompts import join_prompts  # few prompts match an episode
+
+        fact = gated.read_row(episode.tx, episode.reader, episode.row, limits.RECALL_FACT_CHARS)
+        return join_prompts(self._private, self._view, fact)
 
     @staticmethod
     def _find_first_turn(episode: _Episode) -> int:
@@ -267,7 +268,7 @@ class _TurnMatcher:
 
     @cached_property
     def _texts(self) -> list[str]:
-        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, _, row, _ in self._episodes]
+        return [self._fold_text(str(query_value(tx, _TEXT, (row,)))) for tx, _, row in self._episodes]
 
     def _fold_text(self, text: str) -> str:
         """Remove case, and also accents if the prompt may have some, since its stems have neither."""

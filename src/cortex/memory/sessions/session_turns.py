@@ -1,21 +1,17 @@
 """The turns in the text of an episode, which are embedded and shown one at a time."""
 
-import base64
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import ids
-from cortex.base.quoting import abridge
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.memory.gate import gated
-from cortex.memory.gate.filters import Filters
-from cortex.memory.gate.sources import FactSource
-from cortex.memory.gate.time_view import TimeView
-from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions, turns
+from cortex.memory.sessions import kept_sessions
+
+if TYPE_CHECKING:
+    from cortex.memory.model import Fact
 
 # This `meta` key holds the `NamedTurns`.
 TURNS_KEY = "cortex.turns"
@@ -26,8 +22,6 @@ NAMED_TURNS_MAX = 1_000
 ASKED_KEY = "asked"
 PROMPTS_KEY = "turn_prompts"
 PROMPT_CHARS = 100
-_ASKED_CHARS = 140
-_LAST_PROMPTS = 3
 # This one lists the `TurnChanges`.
 CHANGES_KEY = "changes"
 EMBEDDED_ANSWER_CHARS = 350
@@ -79,12 +73,16 @@ def split_turns(content: str, prompts: object = None) -> list[SavedTurn]:
 
 def name_turns(turn_ids: Sequence[str], quoted: list[str]) -> dict[str, Any]:
     """Return the `meta` that names an episode's turns."""
+    import base64  # most hooks do not need it
+
     packed = bytes.fromhex(ids.to_hex("".join(turn_ids))) if len(turn_ids) <= NAMED_TURNS_MAX else b""
     return {TURNS_KEY: msgspec.to_builtins(NamedTurns(base64.b32encode(packed).decode(), quoted))}
 
 
 def read_named_turns(fact: Fact) -> tuple[list[str], list[str]]:
     """Return the ids of all turns of an episode, and of those that it quotes."""
+    import base64  # most hooks do not need it
+
     if not kept_sessions.is_saved_session(fact.type, fact.key):
         return [], []
     try:
@@ -108,26 +106,7 @@ def omit_prompts(meta: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in meta.items() if name not in (ASKED_KEY, PROMPTS_KEY)}
 
 
-def join_prompts[F: Fact](source: FactSource, view: TimeView, fact: F) -> F:
-    """Add to an episode the prompts of those of its turns that the private database keeps and the gate admits."""
-    turn_ids, quoted = read_named_turns(fact)
-    asked = turn_ids[:1] + turn_ids[1:][-_LAST_PROMPTS:]
-    if not (asked or quoted) or not turns.has_kept_turns(source.tx):
-        return fact
-    kept = FactSource(
-        source.tx, Filters(reader=source.filters.reader, projects=None, types=(turns.TYPE,)).admit_turns()
-    )
-    origins = {turns.find_latest_id(source.tx, turn_id): turn_id for turn_id in {*asked, *quoted}}
-    visible = gated.read_visible([kept], view, list(origins))
-    prompts = {origins[turn.id]: " ".join(turns.read_text(turn).prompt.split()) for turn in visible}
-    joined = {
-        ASKED_KEY: [abridge(prompts[turn_id], _ASKED_CHARS) for turn_id in asked if turn_id in prompts],
-        PROMPTS_KEY: [abridge(prompts.get(turn_id, ""), PROMPT_CHARS) for turn_id in quoted],
-    }
-    return structs.replace(fact, meta={name: texts for name, texts in joined.items() if any(texts)} | (fact.meta or {}))
-
-
-def hide_prompts[F: Fact](fact: F) -> F:
+def hide_prompts[F: "Fact"](fact: F) -> F:
     """Return a saved session without the user's words, and any other fact as it is."""
     if not kept_sessions.is_saved_session(fact.type, fact.key):
         return fact

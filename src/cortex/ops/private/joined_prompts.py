@@ -13,7 +13,7 @@ from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.sessions import session_turns
+from cortex.memory.sessions import episode_prompts, session_turns
 from cortex.ops.calls import OperationCall
 
 # The fields of responses and hits that hold facts.
@@ -29,7 +29,7 @@ async def add_prompts[R: Struct](call: OperationCall, request: Request[R]) -> R:
         filters = Filters(reader=private.describe_reader("asked"), projects=None)
         view = TimeView(private.now())
         return await private.database.read(
-            lambda tx: _map_facts(response, partial(session_turns.join_prompts, FactSource(tx, filters), view))
+            lambda tx: _map_facts(response, partial(episode_prompts.join_prompts, FactSource(tx, filters), view))
         )
     return response
 
