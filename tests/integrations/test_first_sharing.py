@@ -31,7 +31,7 @@ def save_with_prompt(home: Home) -> AgentSession:
     session = save(home)
     (episode,) = home.episodes()
     with home.open() as memory:
-        memory.revise(episode.id, "Quokka Jones is about to be fired\n" + episode.content.partition("\n")[2])
+        memory.revise(episode.id, content="Quokka Jones is about to be fired\n" + episode.content.partition("\n")[2])
     return session
 
 
