@@ -6,6 +6,7 @@ import re
 
 import pytest
 from client_sessions import SESSIONS, begin_session, list_facts, read_handover, read_import, read_learn_request
+from kept_chats import KEEP, set_hook_options
 
 from sampling import mark_cases
 
@@ -19,6 +20,12 @@ TORN_TOPIC = "poplar"
 # A longer session exceeds the limits of an episode.
 SURVIVORS_MAX = 4
 QUICK_SEEDS = 2
+
+
+@pytest.fixture(autouse=True)
+def _keep_conversations(home):
+    """An episode's prompts are joined from its kept turns."""
+    set_hook_options(home, KEEP)
 
 
 def write_prompt(topic):

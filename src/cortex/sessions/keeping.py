@@ -50,7 +50,7 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
     plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
     links, changes = await ctx.database.read(plan)
     await capturing.link_turns(ctx, links, changes)
-    if links and await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
+    if await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
         await _settle(ctx, 0)
 
 
