@@ -137,7 +137,9 @@ def test_imported_messages_go_with_their_turn(home):
 
     assert "2 imported messages" in receipt
     assert list_holders(home, "chemotherapy") == []
-    assert "Mondays" in home.run("search", "quokka invoices", "--type", "message", "--json")
+    with home.open() as memory:
+        left = memory.forget_many(thread=f"session:{session.id}").newest
+    assert sum(QUESTION in fact.content for fact in left) == 2
 
 
 def test_phrase_stays_out_of_learn_and_of_the_history(home):
@@ -235,3 +237,25 @@ def test_truncated_copy_of_a_sentence_is_masked():
     masked = forgotten_phrases.mask_text("Found: “Hi. The Zeppelin server is too slow fo…”", 0, [phrases.find])
 
     assert masked == "Found: “Hi. [forgotten]”"
+
+
+def test_forgotten_session_leaves_the_queue_and_its_title(home):
+    set_hook_options(home)
+    home.open().close()
+    session = begin_chat(home)
+    session.ask(REMARK)
+    assert list_holders(home, "chemotherapy")
+
+    home.run("forget-many", "--thread", f"session:{session.id}", "--yes")
+
+    assert list_holders(home, "chemotherapy") == []
+
+
+def test_episode_is_saved_again_without_a_forgotten_text(home):
+    state_rule(home)
+
+    home.run("forget-many", "--containing", "chemotherapy", "--yes")
+
+    (episode,) = home.episodes()
+    assert "invoices.py" in episode.content
+    assert list_holders(home, "chemotherapy") == []

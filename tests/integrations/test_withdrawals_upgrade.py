@@ -80,8 +80,7 @@ def test_what_was_forgotten_stays_forgotten(home, selection):
         old("store", ILLNESS.partition(".")[0] if selection == "fact" else "The office opens at nine")
         session = begin_chat(home)
         session.work(f"{REMARK} {ILLNESS}", "Sent.", "reminder.py")
-        if selection != "fact":  # 0.4.0 only named an episode that quoted such a fact
-            session.end()
+        session.end()
         filters = {
             "turn": ["--type", "cortex.turn"],
             "episode": ["--type", "episode"],
@@ -97,4 +96,6 @@ def test_what_was_forgotten_stays_forgotten(home, selection):
 
     read_history(home)
     assert "And the invoices?" in read_turns(home)[-1]
-    assert word not in f"{read_turns(home)} {read_learn_request(home)} {read_handover(home)}"
+    assert word not in f"{read_turns(home)} {read_learn_request(home)}"
+    if selection != "fact":  # 0.4.0 only named an episode that quoted such a fact
+        assert word not in read_handover(home)

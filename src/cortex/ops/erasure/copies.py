@@ -142,7 +142,7 @@ class Coverage:
             copies.erased += self._find_spoken(tx, own_logs)
         if self._sessions and store.ctx.settings.is_private_file:
             self._find_derived(tx, copies)
-        masked = set()
+        masked: set[str] = set()
         for log, *row in self._list_saved(tx):
             fact = lookup.decode_fact(tuple(row))
             is_episode = kept_sessions.is_saved_session(fact.type, fact.key)

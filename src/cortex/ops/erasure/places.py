@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from cortex.db import litestream
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.erasure import forgotten_lines
@@ -33,6 +33,8 @@ from cortex.ops.node_state import devices, hub_state
 from cortex.settings import kept_copies
 from cortex.settings.server_folders import list_server_folders
 from cortex.settings.uploads import locate_uploads
+
+_ANY_REVISION = "SELECT 1 FROM revision NOT INDEXED LIMIT 1"
 
 
 class Place(NamedTuple):
@@ -94,6 +96,13 @@ async def _scrub_or_defer(erasure: Erasure, store: LocalStore) -> None:
 
 async def _erase_facts(erasure: Erasure) -> None:
     """Erase the planned parts in order. A turn's record comes first, because it has what only the turn knows."""
+    if erasure.stores.private is not None and erasure.parts:
+        # If it is damaged, the text must stay until a repeated `forget` can mask the conversations with it.
+        await erasure.stores.private.ctx.database.read(partial(query_value, sql=_ANY_REVISION))
+    if erasure.containing:
+        from cortex.ops.erasure import withdrawals  # an application has no agent sessions
+
+        erasure.rebuilt = await withdrawals.list_rebuilt(erasure)
     for part in erasure.parts:
         if part.store is erasure.stores.private:
             await _record_withdrawals(erasure)

@@ -16,6 +16,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.memory.erasure.erasure import select_unerased
 from cortex.memory.erasure.withdrawal_records import Record
 from cortex.memory.facts import lookup
+from cortex.memory.model import Fact
 from cortex.memory.sessions import turns
 from cortex.memory.versions import histories, moves
 from cortex.ops.erasure import report
@@ -52,6 +53,8 @@ class Erasure(Struct):
     # The withdrawal records that it wrote, and the parts that they are for.
     recorded: list[Record] = []
     recorded_parts: list[Part] | None = None
+    # The selected episodes that the hooks save again, without the text.
+    rebuilt: list[Fact] = []
     # The position after which records are applied again, although they were settled.
     settles_after: int | None = None
     # The parts that are erased, including those that a place added.

@@ -85,6 +85,15 @@ async def preview(erasure: Erasure) -> None:
     await _explain_copies(erasure)
 
 
+async def list_rebuilt(erasure: Erasure) -> list[Fact]:
+    """Read the episodes that a text selects. Their sessions' other work is not forgotten."""
+    episodes = []
+    for part in erasure.parts:
+        if any(one.is_session for one in part.text.parts):
+            episodes += [fact for fact_id in part.ids for fact in (await read_revisions(part.store, fact_id))[-1:]]
+    return episodes
+
+
 async def record(erasure: Erasure) -> None:
     """Write the records of the parts that have none yet."""
     stores = erasure.stores
@@ -100,6 +109,8 @@ async def record(erasure: Erasure) -> None:
     if planned.records and stores.private is not None:
         await _commit(stores.private.ctx, planned.records, planned.links)
         erasure.recorded += planned.records
+    while erasure.rebuilt:
+        _queue_rebuild(stores.settings, erasure.rebuilt.pop())
     erasure.recorded_parts = [*erasure.parts, *erasure.done]
 
 
