@@ -13,9 +13,12 @@ from cortex.client.api import SyncCortex
 from cortex.memory.episodes.model import PatternData
 from cortex.requests import ListUnits
 from cortex.sessions import session_episode
+from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog, add_session
 from cortex.sessions.session_summary import summarize
 from cortex.sessions.transcripts.model import AgentAnswer, ParsedSession, Prompt, ToolCall, ToolResult, TranscriptTurn
+from cortex.sessions.transcripts.screen import SessionScreen
+from cortex.sessions.withdrawn import Withdrawn
 from repositories import CodeHome, Repository
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none"}
@@ -212,8 +215,9 @@ def test_saved_session_records_test_outcome_and_lessons(
         ),
     ]
     log = SessionLog(tests_passed=False)
+    turns = [TranscriptTurn(prompt=Prompt(text="Migrate <private>zebra</private>"), steps=steps)]
     add_session(
-        log, ParsedSession(turns=[TranscriptTurn(prompt=Prompt(text="Migrate <private>zebra</private>"), steps=steps)])
+        log, OpenedSession(turns=turns, screen=SessionScreen([ParsedSession(turns=turns)]), withdrawn=Withdrawn())
     )
     summary = summarize("Codex", log, tmp_path)
     assert summary

@@ -184,7 +184,8 @@ def test_private_text_typed_during_a_turn_is_not_saved(home: Home) -> None:
 
     content = summarize(home, prompt, {"type": "attachment", "attachment": typed}, answer).content
 
-    assert content.endswith("“The build passes.”")
+    assert "“The build passes." in content
+    assert "Zanzibar" not in content
 
 
 def test_shared_lesson_stays_in_the_episode_of_a_continued_session(home: Home) -> None:

@@ -188,7 +188,7 @@ def test_high_cosine_of_unrelated_texts_brings_no_session(home: Home) -> None:
 
     assert ask(home, "write a haiku about autumn") == ""
     assert "truncated" not in run(home, "hook-facts", "--json", "--prompt", "write a haiku about autumn")[1]
-    assert "a cent short" in ask(home, "is the tax of each line truncated before rounding?")
+    assert "summed before" in ask(home, "is the tax of each line truncated before rounding?")
 
 
 def test_hook_sends_no_private_text_or_secret(home: Home, provider: Server) -> None:

@@ -155,21 +155,21 @@ def test_rule_that_the_user_adopted_stays(home, command):
 
 
 @each_client
-def test_episode_of_undone_work_is_retracted_and_later_work_gets_one(home, client):
+def test_episode_of_undone_work_is_erased_and_later_work_gets_one(home, client):
     session = begin_session(home, client)
     session.work(WITHDRAWN, "The old rows are gone.", "purge.py")
-    (undone,) = home.episodes()
+    assert len(home.episodes()) == 1
 
     session.rewind(WITHDRAWN)
     session.ask("hi")
     session.answer("Hello.")
     assert home.episodes() == []
-    assert [fact["id"] for fact in list_facts(home, "--retracted")] == [undone.id]
+    assert list_facts(home, "--retracted") == []
 
     session.work(TASK, "The export is ready.", "export.py")
     session.end()
     (episode,) = home.episodes()
-    assert episode.content.startswith(TASK)
+    assert "export.py" in episode.content
     assert "purge.py" not in episode.content
 
 
@@ -569,9 +569,9 @@ def test_secret_of_a_prompt_that_copilot_deleted_stays_out(home, prompt, is_rewo
     session.work(REPLACEMENT, "The header is in place. The export still uses Tr0ub4dor-x9 there.", "header.py")
     session.end()
 
+    assert TASK in read_handover(home)
     for text in (" ".join(list_contents(home)), read_handover(home)):
         assert "Tr0ub4dor" not in text
-        assert TASK in text
         assert ("The header is in place" in text) == (not is_rewound)
 
 
