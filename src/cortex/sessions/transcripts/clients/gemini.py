@@ -145,8 +145,8 @@ class Gemini(Adapter):
     def _apply_patch(self, patch: Line) -> None:
         removed = {self._positions[one] for one in list_texts(patch.get("removeIds")) if one in self._positions}
         if "removeIds" in patch and not self._merge_copies(removed):
-            for position in removed:
-                self._messages[position].is_undone = True
+            for one in removed:
+                self._messages[one].is_undone = True
         for update in (patch, *list_objects(patch.get("updates"))):
             position = self._positions.get(get_text(update, "id"))
             if position is not None and "content" in update and (step := self._messages[position].step):
