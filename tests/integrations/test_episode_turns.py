@@ -2,12 +2,15 @@
 
 import json
 import shutil
+from contextlib import closing
 
 import pytest
 from kept_chats import CLIENTS, KEEP, begin_chat, list_holders, list_turns, search, set_hook_options
 
 from cortex import requests as r
+from cortex.backup.mirror import fact_records
 from cortex.base import ids
+from cortex.db.connect import connect_reader
 from cortex.integrations.hooks import save
 from cortex.memory.sessions import recent_sessions, session_turns
 
@@ -103,6 +106,28 @@ def test_prompts_of_an_old_episode_are_private_in_exports(home, form, has_privat
         assert "numbat" not in text
     assert "numbat" in read("--all-projects")
     assert "numbat" in read("--include-private")
+
+
+def test_mirror_gets_no_prompts_of_an_old_episode(home):
+    home.store(OLD_TEXT, type="episode", key="session old", meta=OLD_META)
+    (episode,) = home.episodes()
+
+    with closing(connect_reader(home.cortex_home / "cortex.db", busy_timeout_ms=5_000)) as tx:
+        records = repr(fact_records.read_fact(tx, episode.id))
+
+    assert "Reminders go out" in records
+    assert "numbat" not in records
+
+
+def test_old_episode_is_continued_without_prompts(home):
+    session = begin_chat(home)
+    home.store(OLD_TEXT, type="episode", key=f"session {session.id[-8:]}", meta=OLD_META)
+
+    resume(session)
+
+    (episode,) = home.episodes()
+    assert episode.revision > 1
+    assert "numbat" not in f"{episode.content} {episode.meta}"
 
 
 @pytest.mark.parametrize("client", ["claude-code", "codex", "gemini"])

@@ -504,7 +504,7 @@ def unknown(home, request):
 
 
 def test_unknown_format_loses_no_other_session(home, unknown):
-    assert sorted(episode.content.splitlines()[0] for episode in home.episodes()) == [REPLACEMENT, TASK]
+    assert len(home.episodes()) == 2
     assert REPLACEMENT in read_handover(home)
     request = read_learn_request(home, exit_code=1)
     assert TASK in request

@@ -28,9 +28,10 @@ async def add_prompts[R: Struct](call: OperationCall, request: Request[R]) -> R:
         private = await call.backend.open_private()
         filters = Filters(reader=private.describe_reader("asked"), projects=None)
         view = TimeView(private.now())
-        return await private.database.read(
+        joined: R = await private.database.read(
             lambda tx: _map_facts(response, partial(episode_prompts.join_prompts, FactSource(tx, filters), view))
         )
+        return joined
     return response
 
 
