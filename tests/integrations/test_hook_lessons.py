@@ -278,7 +278,7 @@ def test_lessons_that_differ_in_case_are_both_kept(home: Home) -> None:
         home.end_session(*lines)
 
         assert lessons[count:] == [one.content for one in home.private_facts()]
-        assert lessons[count:] == [one for one in lessons if one in home.episodes()[0].content]
+        assert lesson not in home.episodes()[0].content
 
 
 @pytest.mark.parametrize(

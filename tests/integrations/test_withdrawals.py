@@ -1,6 +1,7 @@
 """What `forget` takes along from agent sessions, what it says about it, and what it leaves."""
 
 import json
+import os
 from unittest import mock
 
 import pytest
@@ -17,6 +18,8 @@ from kept_chats import (
     set_hook_options,
 )
 from test_conversation_privacy import read_history
+from test_session_story_page import open_local
+from tests.cli.argv import drive
 
 from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.facts.text_lines import split_words
@@ -259,3 +262,30 @@ def test_episode_is_saved_again_without_a_forgotten_text(home):
     (episode,) = home.episodes()
     assert "invoices.py" in episode.content
     assert list_holders(home, "chemotherapy") == []
+
+
+def test_dashboard_lists_the_copies_before_it_erases(home):
+    state_rule(home)
+    path = f"/facts/{list_turns(home)[1].id}"
+
+    with open_local(home) as browser:
+        origin = {"origin": str(browser.base_url).rstrip("/")}
+        page = browser.post(path, data={"action": "forget", "revision": "1"}, headers=origin).text
+
+    assert "Forget 1 fact and 2 derived facts?" in page
+    assert "never deploy on Thursdays" in page.partition("Erased too")[2]
+
+
+def test_question_for_one_id_names_the_copies(home):
+    state_rule(home)
+    turn = list_turns(home)[1]
+
+    with (
+        mock.patch.dict(os.environ, home.environ, clear=True),
+        mock.patch("cortex.cli.commands.forget.can_prompt", return_value=True),
+        mock.patch("cortex.cli.terminal.confirm", return_value=False) as confirm,
+    ):
+        _, output, _ = drive(["forget", turn.id])
+
+    assert "this turn and 2 copies?" in confirm.call_args.args[0]
+    assert "never deploy on Thursdays" in output.decode().partition("erased too:")[2]

@@ -88,7 +88,7 @@ def share(world, fact):
     return shared_id
 
 
-def save_session(world, prompt=f"Hold on, {QUOTE}?", answer=f"The fixture is now in memory, which settles {QUOTE}."):
+def save_session(world, prompt=f"Hold on, {QUOTE}?", answer=f"The fixture is now in memory. That settles {QUOTE}."):
     transcript = world.name_file(".jsonl")
     transcript.write_text("".join(json.dumps(line) + "\n" for line in write_turn(prompt, answer)))
     world.run_hook("SessionEnd", session_id="one", transcript_path=str(transcript))

@@ -29,6 +29,8 @@ from cortex.memory.sessions import captured, conversations, kept_sessions, recen
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.sessions.turns import TurnText
+from cortex.memory.state_records import ASSESSMENTS
+from cortex.memory.versions import histories
 from cortex.ops import kept_turns
 from cortex.ops.context import Context
 from cortex.ops.erasure import save_queue, scrub
@@ -279,9 +281,17 @@ def _queue_rebuild(settings: Settings, fact: Fact) -> None:
 
 
 async def _explain_copies(erasure: Erasure) -> None:
-    """Tell the turns among the facts that still have the text."""
+    """Name the hidden rewordings of the erased facts, and tell the turns among all that still have the text."""
     if (private := erasure.stores.private) is None:
         return
+
+    def list_rewordings(tx: Tx) -> list[str]:
+        erased = {*erasure.outcome.erased, *(fact.id for fact in erasure.outcome.derived)}
+        erased |= {one for fact_id in erased for one in histories.list_private_ids(tx, fact_id)}
+        assessments = ASSESSMENTS.read_all(tx).items()
+        return select_unerased(tx, [own for own, one in assessments if one.kind == "repeat" and one.other in erased])
+
+    erasure.outcome.copies += await private.ctx.database.read(list_rewordings)
 
     def select_turns(tx: Tx) -> list[str]:
         return [
