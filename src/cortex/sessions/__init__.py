@@ -1,1 +1,1 @@
-"""Agent sessions as read from their transcripts: their tasks, and the hand-over of unfinished work."""
+"""Agent sessions: reading their transcripts, keeping their turns, and handing their work over."""
