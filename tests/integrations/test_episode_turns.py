@@ -144,6 +144,23 @@ def test_rewound_turn_leaves_the_history_of_the_episode(home, client):
     assert "platypus" not in export_all(home) + home.run("history", episode.id)
 
 
+@pytest.mark.parametrize("cause", ["rewind", "forget"])
+def test_replaced_episode_keeps_its_pin(home, cause):
+    set_hook_options(home, KEEP)
+    session = work(home)
+    home.run("pin", home.episodes()[0].id)
+
+    if cause == "rewind":
+        session.rewind(PROMPTS[1])
+        resume(session)
+    else:
+        home.run("forget", list_turns(home)[1].id, "--yes")
+
+    (episode,) = home.episodes()
+    assert "platypus" not in episode.content
+    assert episode.pinned
+
+
 def test_turn_that_the_client_deletes_leaves_the_episode_at_once(home):
     session = work(home, "copilot")
     session.start("resume")

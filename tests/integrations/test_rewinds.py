@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import os
 import re
 from contextlib import closing
 from unittest import mock
@@ -10,6 +11,7 @@ import apsw
 import pytest
 from client_sessions import list_candidates, list_contents, list_facts, read_learn_request, run_command
 from kept_chats import CLIENTS, KEEP, begin_chat, list_holders, search, set_hook_options
+from tests.cli.argv import drive
 
 from cortex.db.connect import connect_reader, query_value
 from cortex.memory.background import backlog
@@ -123,15 +125,92 @@ def test_rewound_turn_and_its_facts_are_in_no_output(home, client):
     assert home.read_error_log() == ""
 
 
-def test_hidden_fact_cannot_be_shared(home):
+def test_only_forget_finds_a_hidden_fact_by_its_id(home):
     session = state_facts(home)
-    rule = find_fact(home, RULE)
+    rule = find_fact(home, RULE)["id"]
+    lesson = find_fact(home, LESSON)["id"]
     take_back(session, PROMPT)
+    commands = ["pin {}", "revise {} --tag x", "retract {}", "retract-many {} --yes", "vote {} 1", "history {}"]
+    commands += ["private share {}", "ledger prove {}", "ledger history {}", "store Other --replaces {}"]
 
-    code, _ = run_command(home, "private", "share", rule["id"])
+    results = {one: run_command(home, *one.format(rule).split()) for one in commands}
 
-    assert code == 1
+    assert {one: text for one, (_, text) in results.items() if "(not_found)" not in text} == {}
     assert list_captures(home) == []
+    assert rule[-8:] in home.run("forget", rule[-8:], "--yes")
+    assert json.loads(home.run("forget-many", lesson, "--yes", "--json"))["erased"] == [lesson]
+
+
+def test_hidden_fact_is_forgotten_after_a_question(home):
+    take_back(state_facts(home), PROMPT)
+
+    with (
+        mock.patch.dict(os.environ, home.environ, clear=True),
+        mock.patch("cortex.cli.commands.forget.can_prompt", return_value=True),
+        mock.patch("cortex.cli.terminal.confirm", return_value=True),
+    ):
+        code, _, errors = drive(["forget", find_hidden_rule(home)])
+
+    assert code == 0, errors
+    assert find_hidden_rule(home) is None
+
+
+def test_run_with_a_hidden_fact_can_be_undone(home):
+    first = begin_chat(home)
+    first.work(TASK)
+    second = first.open_window()
+    first.work(CENTS)
+    learn(home, CENTS)
+    second.work(OTHER_WORK)
+
+    home.run("learn", "--undo", "last")
+
+    first.work("Run the tests")
+    assert list_captures(home) == []
+
+
+@pytest.mark.parametrize("options", [(), (KEEP,)])
+def test_imported_messages_are_hidden_with_their_turn(home, options):
+    set_hook_options(home, *options)
+    first = begin_chat(home)
+    first.work(TASK)
+    second = first.open_window()
+    first.work("Count the wombats", "There are nine wombats.")
+    home.run("import", str(first.path), "--private")
+
+    def list_messages():
+        return [fact for fact in list_facts(home, "--every") if fact["thread"]]
+
+    messages = list_messages()
+    assert len(messages) == 4
+
+    second.work(OTHER_WORK)
+    assert list_messages() == [fact for fact in messages if "wombats" not in fact["content"]]
+
+    first.work("Run the tests")
+    assert list_messages() == messages
+
+
+@pytest.mark.parametrize("is_fork_first", [True, False])
+@pytest.mark.parametrize("client", ["claude-code", "codex"])
+def test_turn_stays_until_its_source_and_its_fork_are_both_rewound(home, client, is_fork_first):
+    set_hook_options(home, KEEP)
+    source = state_facts(home, client)
+    facts = list_captures(home)
+    fork = source.fork()
+    if is_fork_first:
+        fork.work("Run the tests")
+
+    take_back(source, PROMPT)
+    if not is_fork_first:
+        fork.work("Run the tests")
+    source.work("Add the docs")
+
+    assert list_captures(home) == facts
+    assert search(home, "wombat", "--type", turns.TYPE) != []
+    take_back(fork, PROMPT)
+    assert list_captures(home) == []
+    assert search(home, "wombat", "--type", turns.TYPE) == []
 
 
 @pytest.mark.parametrize("by", ["phrase", "thread", "project"])

@@ -202,6 +202,27 @@ def test_restored_checkpoint_takes_back_the_later_turns(home):
     assert read_import(home, session.path) == list_messages("alder")
 
 
+@pytest.mark.parametrize("earlier", [(), ("alder",)])
+def test_saved_chat_of_another_session_adds_no_turn(home, earlier):
+    session = begin_chat(home, "gemini")
+    context = [{"text": "<session_context>\nThis is the Gemini CLI.\n</session_context>"}]
+    session.write("user", context)
+    work_on(session, *earlier)
+    removed = list(session.history)
+    session.write("user", context)
+    session.write("user", [{"text": f"Add the {NAME} report. {CONFIDENCES[0]}"}])
+    session.write("gemini", [{"text": confirm(NAME)}])
+    append_line(session.path, {"$patch": {"removeIds": removed}})
+
+    work_on(session, "birch")
+
+    check_kept(home, *earlier, "birch")
+    assert read_import(home, session.path) == list_messages(*earlier, "birch")
+    session.work("Log in", f"I used {PASSWORD}.")
+    assert NAME not in read_learn_request(home) + read_handover(home)
+    assert list_holders(home, PASSWORD) == []
+
+
 def test_compression_that_is_being_written_adds_no_turn(home):
     session = begin_chat(home, "gemini")
     work_on(session, "alder", "birch")

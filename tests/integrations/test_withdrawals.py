@@ -2,6 +2,7 @@
 
 import json
 import os
+from contextlib import closing
 from unittest import mock
 
 import pytest
@@ -21,6 +22,8 @@ from test_conversation_privacy import read_history
 from test_session_story_page import open_local
 from tests.cli.argv import drive
 
+from cortex import settings
+from cortex.app import open_private_app
 from cortex.memory.erasure import forgotten_phrases
 from cortex.memory.facts.text_lines import split_words
 
@@ -157,6 +160,36 @@ def test_phrase_stays_out_of_learn_and_of_the_history(home):
     assert "leukemia" not in request
     read_history(home)
     assert read_turns(home) == ["[forgotten] Send the reminder anyway.\n\n→ [forgotten]"]
+
+
+@pytest.mark.parametrize("has_private", [False, True])
+def test_phrase_is_forgotten_before_the_shared_database_exists(home, has_private):
+    session = begin_chat(home)
+    session.write_prompt(ILLNESS)
+    session.write_answer("Sent.")
+    if has_private:
+        with closing(open_private_app(settings.load(flags={}, environ=home.environ, cwd=home.work), face="cli")):
+            pass
+    assert not (home.cortex_home / "cortex.db").exists()
+
+    home.run("forget", "--containing", "Greta Olsen", "--project", "here", "--yes")
+
+    request = read_learn_request(home)
+    assert "Send the reminder anyway" in request
+    assert "leukemia" not in request
+
+
+def test_old_episode_loses_the_short_beginning_of_a_forgotten_sentence(home):
+    begin_chat(home).work(QUESTION)
+    with home.open() as memory:
+        fact = memory.store("Greta Olsen has leukemia and pays late.")
+    text = "Send the reminder. Greta Olsen has…\nSession in Codex\nOutcome: “Reminders go out weekly.”"
+    home.store(text, type="episode", key="session old")
+
+    home.run("forget", fact.id, "--yes")
+
+    assert "Reminders go out" in home.episodes()[0].content
+    assert list_holders(home, "Greta") == []
 
 
 def test_phrase_can_be_said_again(home):

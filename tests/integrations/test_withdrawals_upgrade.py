@@ -73,6 +73,20 @@ def test_old_turn_takes_its_rule_and_learned_fact_along(home):
     assert len(read_turns(home)) == 1
 
 
+def test_forgotten_session_names_a_learned_fact_without_a_turn(home):
+    with run_old(home) as old:
+        session = begin_chat(home)
+        session.work("The zeppelin runner is too slow for us.", "Understood.", "deploy.py")
+        old("init")
+        learned = propose("The zeppelin runner is too slow", "The zeppelin runner is too slow for us", turn="U1")
+        old("learn", "--apply", "-", stdin=write_reply(old("learn", "--print", "--yes"), facts=[learned]))
+
+    receipt = json.loads(home.run("forget", "--thread", f"session:{session.id}", "--yes", "--json"))
+
+    assert receipt["copies"] == [fact.id for fact in home.private_facts() if "zeppelin" in fact.content] != []
+    assert "an earlier release learned it" in receipt["note"]
+
+
 @pytest.mark.parametrize("selection", ["turn", "episode", "rule", "fact", "containing", "project"])
 def test_what_was_forgotten_stays_forgotten(home, selection):
     word = "chemotherapy" if selection == "rule" else "leukemia"

@@ -331,9 +331,15 @@ def _note_new_project(options: Globals, request: Request[Any], result: Struct) -
 def _run_on_database(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
 ) -> Struct:
-    if request.opens(operation.file) != "unused":  # the database works in threads
+    use = request.opens(operation.file)
+    if operation.steps.removes == "erase" and settings.db == settings.home / "cortex.db":
+        from cortex.ops.erasure.plan import has_clients  # only an erasure needs it
+
+        if has_clients(settings):  # their transcripts may have the text
+            use = "made"
+    if use != "unused":  # the database works in threads
         sandbox.check_event_loop()
-    with _open_context(request.opens(operation.file), settings, project) as opened:
+    with _open_context(use, settings, project) as opened:
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
         try:

@@ -64,6 +64,7 @@ DERIVED = f"{PREFIX}69"  #: The link from the turn to that fact
 STATED_BY = f"{PREFIX}6a"  #: The link from one statement of a fact to its turn
 SESSION_TURN = f"{PREFIX}6b"  #: The link from an agent session to a turn that has a fact
 REWOUND = f"{PREFIX}6c"  #: A turn was rewound, or all turns of a fact were
+FORKED = f"{PREFIX}6d"  #: A fork still has a turn (1), its source has rewound it (2), or both
 # The `meta` key for the ids of the previous and the next version of a fact in an export. Either can be null.
 VERSIONS_EXPORT_KEY = "cortex.versions"
 

@@ -31,6 +31,7 @@ class SessionOutline(NamedTuple):
     rewound: dict[str, bool]
     # True if a turn that the transcript lacks was rewound too.
     lacks_rewound: bool
+    parents: set[str]
 
 
 def outline_session(session: OpenedSession, client: str) -> SessionOutline:
@@ -45,7 +46,7 @@ def outline_session(session: OpenedSession, client: str) -> SessionOutline:
     }
     sources = [source for turn_id, own in parts.items() if (source := _outline_turn(turn_id, own)).at]
     is_intact = bool(sources) and not (session.damaged_lines or session.has_oversized_lines)
-    return SessionOutline(session.id, sources, rewound, is_intact and client in DELETES_UNDONE_TURNS)
+    return SessionOutline(session.id, sources, rewound, is_intact and client in DELETES_UNDONE_TURNS, session.parents)
 
 
 def _outline_turn(turn_id: str, parts: list[TranscriptTurn]) -> SourceTurn:
@@ -62,17 +63,25 @@ def _outline_turn(turn_id: str, parts: list[TranscriptTurn]) -> SourceTurn:
 def plan_changes(
     tx: Tx, project: str, outline: SessionOutline, lesson_ids: Sequence[str] = ()
 ) -> tuple[list[TurnLink], list[MarkChange]]:
-    """Return the missing links and marks. A session decides only about its own turns, not about a fork's source."""
+    """Return the missing links and marks. A fork can keep a turn of its source visible, but cannot hide it."""
     session_id = outline.session_id
     links = turn_links.find_links(tx, session_id, outline.sources, lesson_ids, lacks_rewound=outline.lacks_rewound)
-    own = [*turn_links.list_kept_ids(tx, session_id), *turn_links.list_linked_turns(tx, session_id)]
-    own += [link.turn_id for link in links]
+    if outline.lacks_rewound or any(outline.rewound.values()):  # a message needs a link only to be hidden
+        messages = turn_links.find_message_links(tx, session_id)
+        links += [link for link in messages if outline.rewound.get(link.turn_id, outline.lacks_rewound)]
     rewound = {
         turn_id: outline.rewound.get(turn_id, True)
-        for turn_id in own
+        for turn_id in [*_list_own_turns(tx, session_id), *(link.turn_id for link in links)]
         if turn_id in outline.rewound or outline.lacks_rewound
     }
-    return links, hidden_turns.plan_changes(tx, project, rewound, links)
+    of_parents = {turn_id for parent in outline.parents for turn_id in _list_own_turns(tx, parent)}
+    inherited = {turn_id: is_rewound for turn_id, is_rewound in outline.rewound.items() if turn_id in of_parents}
+    rewound, changes = hidden_turns.plan_forks(tx, project, rewound, inherited)
+    return links, changes + hidden_turns.plan_changes(tx, project, rewound, links)
+
+
+def _list_own_turns(tx: Tx, session_id: str) -> list[str]:
+    return [*turn_links.list_kept_ids(tx, session_id), *turn_links.list_linked_turns(tx, session_id)]
 
 
 def make_stale_check(settings: Settings, entries: Sequence[RecentSession]) -> Callable[[str, str | None], bool]:

@@ -56,7 +56,7 @@ def _read_projects(tx: Tx, names: Sequence[str], *, forgotten: bool, is_private:
     located = {}
     for name in names:
         with suppress(NotFound):
-            fact_id = lookup.resolve(tx, name, EVERYWHERE, forgotten=forgotten)
+            fact_id = lookup.resolve(tx, name, EVERYWHERE, forgotten=forgotten, rewound=True)
             located[name] = LocatedFact(fact_id, str(query_value(tx, PROJECT_OF_FACT, (fact_id,))), is_private)
     return located
 

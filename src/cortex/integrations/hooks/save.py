@@ -47,6 +47,7 @@ from cortex.memory.model import Fact
 from cortex.memory.projects import private_record
 from cortex.memory.sessions import kept_sessions, recent_sessions, session_turns
 from cortex.ops.episodes.messages import DrawPatterns
+from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts, ShowFact
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from cortex.ops.kept_turns import embed_turns
@@ -237,6 +238,7 @@ async def _erase_outdated_episode(
     with sessions.open_session_state(config.home, session.session) as state:
         state.place = _name_place(config)
         state.episode = episode.id if episode and episode.retired_at else None
+        state.needs_pin |= session.was_pinned or bool(episode and episode.pinned)
 
 
 def _digest_turns(turn_ids: list[str]) -> tuple[int, str]:
@@ -304,6 +306,9 @@ async def _save_episode(
             # A retry would be rejected too.
             error_log.write_line(home, f"a session was not saved: {error.message}")
             return
+        if state.needs_pin:
+            with suppress(NotFound, Conflict, Forbidden):  # it was removed, or only a maintainer may pin it
+                await memory.call(PinFact(id=fact_id))
         if fact_id != known_id:
             project = settings.get_default_project(config, folder)
             activity.record_capture(config, session.host, session.session, project, [fact_id])
@@ -312,6 +317,7 @@ async def _save_episode(
     with sessions.open_session_state(home, session.session) as state:
         state.place = place
         state.episode = fact_id
+        state.needs_pin = False
         if turn_ids is not None or state.episode_turns is None:
             state.episode_turns = _digest_turns(turn_ids or [])
     hub_sync.start_sync(config, always=True)

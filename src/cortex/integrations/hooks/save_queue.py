@@ -69,6 +69,7 @@ class QueuedSession(Struct, frozen=True, kw_only=True):
     is_abandoned: bool = False
     # True if `forget` has erased its episode because of a turn. `session` is then only the end of the id.
     is_rebuild: bool = False
+    was_pinned: bool = False
 
 
 class QueuedConversation(Struct, frozen=True, kw_only=True):

@@ -59,6 +59,8 @@ class Session(Struct):
     episode: str | None = None
     # The number of the turns that the episode was made from, and a digest of their ids.
     episode_turns: tuple[int, str] | None = None
+    # True if the next episode replaces a pinned one.
+    needs_pin: bool = False
     # True if the code map has not been shown yet, because the index was not ready.
     lacks_map: bool = False
     # True if the briefing omitted facts and no prompt has been matched since.

@@ -9,7 +9,7 @@ import re
 import struct
 import unicodedata
 import zlib
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache, cached_property
@@ -145,6 +145,18 @@ def _find_end(stream: bytes, start: int, cuts: list[int], salt: bytes, whole: by
     if _hash(salt, stream[start : start + length]).startswith(whole):
         return start + length
     return next((cut for cut in cuts if start + _HEAD_BYTES <= cut <= start + length), 0)
+
+
+def find_beginnings(phrases: list[Words], tokens: list[str], _began: float) -> Iterator[Span]:
+    """Find the truncated copies of these sorted phrases that are too short for their hashes to match."""
+    if not any(token.endswith("…") for token in tokens):
+        return
+    for words, owners in _locate_words(tokens).items():
+        for end in (place for place, owner in enumerate(owners, 1) if tokens[owner].endswith("…")):
+            for start in range(max(0, end - _HEAD_BYTES), end - PHRASE_WORDS_MIN + 1):
+                place = bisect_left(phrases, words[start:end])
+                if place < len(phrases) and phrases[place][: end - start] == words[start:end]:
+                    yield owners[start], owners[end - 1]
 
 
 class KeyedLines(NamedTuple):

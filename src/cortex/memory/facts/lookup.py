@@ -20,6 +20,7 @@ from cortex.memory.facts import fact_numbers, pins, repeats
 from cortex.memory.facts.application_data import MESSAGE_ID
 from cortex.memory.gate import labels
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.gate.states import IS_NOT_REWOUND
 from cortex.memory.gate.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.gate.unvouched import build_unvouched_sql
@@ -222,18 +223,19 @@ _BY_PARTIAL_ID = (
     " SELECT id, erased_at, project_id FROM fact INDEXED BY fact_recent"
     " WHERE tail = '' AND replace(id, '-', '') GLOB :ending"
 )
+_IS_REWOUND = f"SELECT 1 FROM revision AS r WHERE r.fact_id = ? AND r.number = 1 AND NOT {IS_NOT_REWOUND}"
 
 
-def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False) -> str:
+def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False, rewound: bool = False) -> str:
     """Resolve a full id, a unique prefix or suffix of at least 4 hex digits, or a fact number to a full id.
 
     Only accessible projects are searched. Raises Invalid for a malformed id, Conflict if several facts match, and
-    NotFound if none does. A forgotten fact matches only if `forgotten` is true.
+    NotFound if none does. A fact that is `forgotten`, or hidden because it is `rewound`, matches only on request.
     """
     _refuse_message_id(tx, name, reach)
     if fact_numbers.may_be_computed(name):
         with suppress(NotFound):  # the digits may also be part of an id
-            name = resolve(tx, f"#{name}", reach, forgotten=True)
+            name = resolve(tx, f"#{name}", reach, forgotten=True, rewound=rewound)
     digits = to_hex(fact_numbers.expand_number(tx, name.strip(), reach))
     if not _HEX.fullmatch(digits) or len(digits) < limits.ID_PREFIX_CHARS_MIN:
         raise Invalid(
@@ -250,6 +252,7 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False)
         {**bindings, "first": first, "past": f"{first}g", "tail": backward, "past_tail": f"{backward}g",
          "ending": f"*{digits}"},
     ).fetchall()  # fmt: skip
+    rows = [row for row in rows if rewound or not query_value(tx, _IS_REWOUND, (row[0],))]
     matches = [row[0] for row in rows if forgotten or row[1] is None]
     if len(matches) > 1:
         raise Conflict(

@@ -8,13 +8,17 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import REPEATED, REWOUND, SOURCE_TURN, is_of_kind_sql
+from cortex.ledger.mark_entries import FORKED, REPEATED, REWOUND, SOURCE_TURN, is_of_kind_sql
 from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import states
 from cortex.memory.model import Fact
 from cortex.memory.sessions import turn_links
 from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.versions import histories, replacements
+
+# The bits of a FORKED mark.
+_LIVES_IN_FORK = 1
+_REWOUND_IN_SOURCE = 2
 
 
 class MarkChange(Struct, frozen=True):
@@ -24,6 +28,27 @@ class MarkChange(Struct, frozen=True):
     id: str
     project: str
     value: int
+
+
+def plan_forks(
+    tx: Tx, project: str, own: dict[str, bool], inherited: dict[str, bool]
+) -> tuple[dict[str, bool], list[MarkChange]]:
+    """Take whether each turn is rewound in one session. Return whether it is in both a source and its fork."""
+    rewound = own | inherited
+    changes = []
+    for turn_id, is_rewound in rewound.items():
+        stored = marks.read_stored(tx, FORKED, turn_id)
+        if turn_id in inherited:
+            source = _REWOUND_IN_SOURCE if marks.read_stored(tx, REWOUND, turn_id) else stored & _REWOUND_IN_SOURCE
+            value = source if is_rewound else source | _LIVES_IN_FORK
+        elif stored:
+            value = stored | _REWOUND_IN_SOURCE if is_rewound else stored & _LIVES_IN_FORK
+        else:
+            continue
+        rewound[turn_id] = value == _REWOUND_IN_SOURCE
+        if value != stored:
+            changes.append(MarkChange(FORKED, turn_id, project, value))
+    return rewound, changes
 
 
 def plan_changes(tx: Tx, project: str, rewound: Mapping[str, bool], pending: Sequence[TurnLink]) -> list[MarkChange]:

@@ -17,6 +17,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import DERIVED, REPEATED, SESSION_TURN, SOURCE_TURN, STATED_BY
 from cortex.memory.facts import lookup
 from cortex.memory.facts.text_lines import split_words
+from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import Fact
 from cortex.memory.sessions import captured, kept_sessions, turns
@@ -88,10 +89,23 @@ def list_kept_ids(tx: Tx, session: str) -> list[str]:
     return [turn_id for (turn_id,) in rows]
 
 
-def list_session_facts(tx: Tx, session_id: str) -> list[str]:
-    """Return the facts that came from a session, including those that match none of its turns."""
-    captures = captured.list_captures(tx, kept_sessions.make_session_key(session_id))
-    return list(dict.fromkeys([*list_derived(tx, list_linked_turns(tx, session_id)), *captures]))
+def find_message_links(tx: Tx, session_id: str) -> list[TurnLink]:
+    """Return the missing links of the messages that `cortex import` made of a session's turns."""
+    rows: Any = tx.execute(
+        "SELECT r.fact_id, r.meta ->> ? AS turn, r.valid_from FROM project AS p CROSS JOIN revision AS r INDEXED BY"
+        " revision_thread ON r.project_id = p.id WHERE r.thread = ? AND r.number = 1 AND typeof(turn) = 'text'",
+        (f'$."{LEARNED_FROM}"', turns.name_thread(session_id)),
+    ).fetchall()
+    links = (TurnLink(fact_id, turn_id, session_id, at) for fact_id, turn_id, at in rows)
+    return [link for link in links if not _exists(tx, link)]
+
+
+def list_unlinked(tx: Tx) -> list[str]:
+    """Return the learned facts of an earlier release whose session is unknown."""
+    rows: Any = tx.execute(
+        f"{_LEARNED} AND r.valid_from NOT IN (SELECT valid_from FROM revision WHERE type = '{turns.TYPE}')"
+    ).fetchall()
+    return [fact_id for fact_id, _ in rows if not list_sources(tx, fact_id)]
 
 
 def find_kept_links(tx: Tx, thread: Sequence[Fact]) -> list[TurnLink]:

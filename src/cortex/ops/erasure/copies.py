@@ -132,6 +132,8 @@ class Coverage:
         finders = [find for name, find in self._shared_lines.items() if name in names]
         selected = withdrawal_records.select_for_project(self._records[WITHDRAWN_PHRASE], project, self._renames)
         phrases = [(record.digest, period.covers) for record, period in selected]
+        if phrases and self._hint is not None:
+            finders.append(partial(forgotten_phrases.find_beginnings, sorted(self._hint.text.list_distinctive())))
         return [*finders, SaltedPhrases(phrases).find] if phrases else finders
 
     def _find_in(self, tx: Tx, store: LocalStore) -> Copies:

@@ -26,6 +26,7 @@ from cortex.ops.facts import private_ids, selection, server_facts
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact
 from cortex.ops.node_state.code_files import list_workspace_names
+from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name, find_user_home
 
 # The folders in which the clients keep their transcripts.
@@ -88,7 +89,12 @@ def has_sessions(stores: Stores) -> bool:
     """Check whether the caller may have agent sessions. For anyone else, an erasure creates no private database."""
     if not stores.is_owner or stores.is_postgres or any(one.ctx.caller.grant.is_user_view for one in stores.local):
         return False
-    if stores.private is not None or os.access(stores.settings.home / "hooks", os.F_OK):
+    return stores.private is not None or has_clients(stores.settings)
+
+
+def has_clients(settings: Settings) -> bool:
+    """Check whether this machine has Cortex's hooks or a client's transcripts."""
+    if os.access(settings.home / "hooks", os.F_OK):
         return True
     home = find_user_home()
     folders = locate_client_folders(home) if home else {}
@@ -110,7 +116,7 @@ async def _find_delivered(erasure: Erasure) -> None:
 
 async def _plan_statement(stores: Stores, name: str) -> list[Part]:
     private = stores.private
-    if private is None or await private_ids.resolve_private(private.ctx, stores.shared.run, name) is None:
+    if private is None or await private_ids.resolve_private(private.ctx, stores.shared.run, name, rewound=True) is None:
         if stores.copies and await private_ids.resolve_private(stores.copies.ctx, stores.shared.run, name):
             return [await stores.copies.plan_statement(name, "selected")]
         return [await stores.shared.plan_statement(name, "selected")]

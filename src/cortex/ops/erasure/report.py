@@ -62,12 +62,13 @@ _ERRORS: dict[FailedStep, str] = {
     "activity": "This machine's activity record may still contain fact ids ({}). Run `cortex activity` to clear them.",
 }
 # Why a fact stays, although it came from a forgotten turn or has its text.
-type Reason = Literal["shared", "pinned", "edited", "restated", "repeats", "quotes"]
+type Reason = Literal["shared", "pinned", "edited", "restated", "unlinked", "repeats", "quotes"]
 _REASONS: dict[Reason, str] = {
     "shared": "Not erased, because you shared it",
     "pinned": "Not erased, because it is pinned",
     "edited": "Not erased, because it was edited by hand",
     "restated": "Not erased, because another turn states it too",
+    "unlinked": "Not erased, because an earlier release learned it and it may come from another session",
     "repeats": "Other turns repeat some of the text, and are not erased",
     "quotes": "Other facts still contain some of the text, and are not erased",
 }

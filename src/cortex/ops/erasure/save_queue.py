@@ -40,6 +40,7 @@ def queue_rebuild(settings: Settings, episode: Fact) -> None:
     entry = dict.fromkeys(("folder", "transcript", "prompt", "answer"), "")
     ending = str(episode.key).removeprefix(kept_sessions.KEY_PREFIX)
     fields = {"host": episode.source, "session": ending, "flags": flags, "is_rebuild": True, "is_abandoned": True}
+    fields["was_pinned"] = episode.pinned
     folder.mkdir(mode=0o700, exist_ok=True)
     files.replace_atomically(folder / f"{episode.id}.json", msgspec.json.encode(entry | fields))
 

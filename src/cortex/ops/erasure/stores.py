@@ -60,7 +60,7 @@ class LocalStore(Struct, eq=False):
         """Plan to erase a fact and its other versions. Raises NotFound."""
         ctx = self.ctx
         try:
-            fact_id = await write.resolve_id(ctx, name)
+            fact_id = await write.resolve_id(ctx, name, rewound=True)
         except NotFound:
             if not (remaining := await ctx.database.read(partial(self._list_remaining, name=name))):
                 raise

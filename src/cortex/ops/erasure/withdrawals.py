@@ -211,6 +211,7 @@ def _plan_turns(tx: Tx, erasure: Erasure) -> _Planned:
     digests = {}
     if erasure.session_id:
         threads.add(turns.name_thread(erasure.session_id))
+        erasure.outcome.spared |= dict.fromkeys(turn_links.list_unlinked(tx), "unlinked")
         digests = {
             one: make_digest(one, erasure.session_id) for one in turn_links.list_linked_turns(tx, erasure.session_id)
         }

@@ -354,7 +354,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
                 if previous.content != latest.content:
                     withdraw_learned(tx, log, [previous])
                     _retract_repeats(tx, log, previous)
-        fact = lookup.get_current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE))
+        fact = lookup.get_current(tx, lookup.resolve(tx, self.new.id, EVERYWHERE, rewound=True))
         if self.is_unchanged and fact.revision != self.if_revision:
             raise RevisionConflict(f"fact {fact.id} is at revision {fact.revision}", "read it again")
         ended = []

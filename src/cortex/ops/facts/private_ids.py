@@ -14,10 +14,10 @@ from cortex.ops.context import Context
 _FULL_ID_DIGITS = 32
 
 
-async def resolve_private(private: Context, shared: Run, name: str) -> str | None:
+async def resolve_private(private: Context, shared: Run, name: str, *, rewound: bool = False) -> str | None:
     """Return the full id of a private fact. Raises Conflict if a short id also matches a shared fact."""
     try:
-        fact_id = await private.database.read(partial(lookup.resolve, name=name, reach=private.reach))
+        fact_id = await private.database.read(partial(lookup.resolve, name=name, reach=private.reach, rewound=rewound))
     except NotFound, Invalid:  # A name that is too short for an id may be the number of a shared fact.
         return None
     if len(to_hex(name)) < _FULL_ID_DIGITS:

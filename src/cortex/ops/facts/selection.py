@@ -162,7 +162,7 @@ async def split_selection(
 ) -> tuple[list[str] | None, list[str] | None]:
     """Return the `ids` to select in the shared and in the private store. None means that a store is not concerned."""
     if selector.ids:
-        resolved = {name: await resolve_private(private, shared, name) for name in selector.ids}
+        resolved = {name: await resolve_private(private, shared, name, rewound=True) for name in selector.ids}
         shared_ids = [name for name, fact_id in resolved.items() if fact_id is None]
         return shared_ids or None, list(filter(None, resolved.values())) or None
     is_user = not selector.all_projects and fields.project_name(private, selector.project) == USER
@@ -194,7 +194,7 @@ async def select_ids(ctx: Context, selector: FactSelector, *, believed_only: boo
 
     With `believed_only`, retracted facts are omitted, and the id of an earlier version selects the latest one.
     """
-    ids = [await resolve_id(ctx, name) for name in selector.ids]
+    ids = [await resolve_id(ctx, name, rewound=not believed_only) for name in selector.ids]
     projects = None if ids else fields.list_projects(ctx, selector.project, every=selector.all_projects)
     filters = selector.to_filters(ctx, projects)
     if not believed_only:  # a turn can be forgotten, but not retracted

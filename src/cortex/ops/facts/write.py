@@ -514,10 +514,10 @@ class ForgetFact(Request[ForgetReceipt], frozen=True, kw_only=True):
     wait: fields.WaitForSweep = True
 
 
-async def resolve_id(ctx: Context, name: str) -> str:
+async def resolve_id(ctx: Context, name: str, *, rewound: bool = False) -> str:
     """Resolve an id to the full id. Raises Invalid for a short id if the caller must use full ids."""
     ctx.caller.check_id(name)
-    return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach))
+    return await ctx.database.read(lambda tx: lookup.resolve(tx, name, ctx.reach, rewound=rewound))
 
 
 async def choose_version(ctx: Context, fact_id: str, if_revision: int | None = None) -> tuple[str, list[str]]:

@@ -2,6 +2,7 @@
 
 To compress a conversation, it writes a summary, copies the latest messages under new ids, and removes all earlier ids.
 To shorten the output of tools, it does the same without a summary. Neither takes anything back.
+`/chat resume` copies a saved chat in the same way. Its turns belong to the session that had them first.
 """
 
 import os
@@ -106,9 +107,12 @@ class Gemini(Adapter):
         copies = self._messages[start:]
         prompts = [message for message in copies[summary is not None :] if isinstance(message.step, Prompt)]
         originals = self._match_prompts(prompts, start)
-        if summary is None:
-            if not prompts or len(originals) < len(prompts):
+        if summary is None and not (prompts and len(originals) == len(prompts)):
+            # A saved chat replaces the whole history.
+            surviving = (one for one in reversed(range(start)) if not self._messages[one].is_undone)
+            if len(copies) == 1 or next(surviving, None) not in removed:
                 return False
+        elif summary is None:
             # A checkpoint restores only the start of the conversation.
             later = self._messages[originals[0] + 1 : start]
             for message in dropwhile(lambda one: not isinstance(one.step, Prompt), later):
