@@ -53,7 +53,7 @@ def read(path: Path, name: str, options: ReadOptions, config: Settings | None) -
         session = open_session(
             config,
             path,
-            MESSAGES._replace(keeps_secrets=options.allow_secret),
+            MESSAGES._replace(keeps_secrets=options.allow_secret, may_change_project=True),
             project=settings.get_default_project(config, get_current_folder()),
             feed=None if is_split else lambda reader: others.extend(_read_records(reader, path, options, history)),
         )

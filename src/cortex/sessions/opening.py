@@ -32,7 +32,7 @@ from cortex.sessions.transcripts.model import (
 from cortex.sessions.transcripts.reading import SessionReader, StepFilter
 from cortex.sessions.transcripts.screen import SessionScreen
 from cortex.sessions.withdrawn import Withdrawn, load_withdrawn
-from cortex.settings import Settings, off_switch, unkept
+from cortex.settings import Settings, off_switch, project_detection, unkept
 from cortex.settings.unkept import Period
 
 # A transcript may have 100 MB, so the hooks take only the prompts from before its last part.
@@ -51,6 +51,8 @@ class Detail(NamedTuple):
     max_chars: int | None = None
     has_subagents: bool = False
     keeps_secrets: bool = False
+    # True if the user chose the project, which may not be the one in which the session ran.
+    may_change_project: bool = False
 
 
 def _keep_message(step: TurnStep) -> TurnStep | None:
@@ -124,8 +126,11 @@ def open_session(
     _identify_turns(parsed)
     turn_ids = list(dict.fromkeys(turn.id for turn in parsed.turns if turn.id))
     began = min(map(_read_start, parsed.turns), default=0)
-    taken_back = load_withdrawn(settings, session_ids, project, turn_ids, began)
     folder = parsed.folder or (files.find_folder(present) if present else "")
+    origin = ""
+    if detail.may_change_project and Path(folder).is_absolute():
+        origin = project_detection.detect(Path(folder), home=project_detection.find_user_home() or Path("/"))
+    taken_back = load_withdrawn(settings, session_ids, project, turn_ids, began, origin)
     is_off = off_switch.excludes_sessions(settings.home, session_ids, folder)
     is_off = is_off or unkept.is_marked(settings.home, session_ids)
     _find_withheld(parsed, taken_back, unkept.list_pauses(settings.home), is_off=is_off)
@@ -195,11 +200,13 @@ def _identify_turns(session: ParsedSession) -> None:
 
 def _find_withheld(session: ParsedSession, taken_back: Withdrawn, pauses: list[Period], *, is_off: bool) -> None:
     beginnings: dict[str, TranscriptTurn] = {}
+    inherited = {"", *map(identity.identify_turn, session.ancestors_prompts)}
     for turn in session.turns:
         first = beginnings.setdefault(turn.id, turn)
+        is_added = not (session.lacks_ancestor or turn.inherited_from or turn.id in inherited)
         if is_off:
             turn.withheld = "off"
-        elif taken_back.covers(turn.id, _read_start(first)):
+        elif taken_back.covers(turn.id, _read_start(first), is_added=is_added):
             turn.withheld = "forgotten"
         elif pauses and _is_paused(iter_steps([first, turn]), pauses):
             turn.withheld = "paused"

@@ -36,12 +36,15 @@ class Withdrawn(Struct, dict=True):
     lacks_episode: bool = False
     turn_ids: set[str] = set()
     periods: list[Period] = []
+    # Those of the sessions that it was forked from, which do not cover the turns that it has added.
+    inherited_periods: list[Period] = []
     phrases: list[tuple[bytes, Period]] = []
     hashed: list[KeyedLines | ListedPhrases] = []
 
-    def covers(self, turn_id: str, began: float) -> bool:
+    def covers(self, turn_id: str, began: float, *, is_added: bool) -> bool:
         """Check whether a turn that began at this Unix time is forgotten completely."""
-        return turn_id in self.turn_ids or any(period.covers(began) for period in self.periods)
+        periods = self.periods if is_added else [*self.periods, *self.inherited_periods]
+        return turn_id in self.turn_ids or any(period.covers(began) for period in periods)
 
     def has_phrases(self, began: float) -> bool:
         return bool(self.hashed) or any(period.covers(began) for _, period in self.phrases)
@@ -57,9 +60,18 @@ class Withdrawn(Struct, dict=True):
 
 
 def load_withdrawn(
-    settings: Settings, session_ids: Sequence[str], project: str, turn_ids: Sequence[str], began: float = 0
+    settings: Settings,
+    session_ids: Sequence[str],
+    project: str,
+    turn_ids: Sequence[str],
+    began: float = 0,
+    origin: str = "",
 ) -> Withdrawn:
-    """Read the withdrawals for a session and its ancestors, which `began` then. Raises OSError or a CortexError."""
+    """Read the withdrawals for a session and its ancestors, which `began` then. Raises OSError or a CortexError.
+
+    If it is read into another project than its `origin`, the phrases that were forgotten there count too.
+    """
+    private_record.refuse_loss(settings)
     withdrawn = Withdrawn()
     with ExitStack() as stack:
         private = stack.enter_context(_read(settings, settings.private_db))
@@ -73,14 +85,17 @@ def load_withdrawn(
             withdrawn.lacks_episode = withdrawal_records.is_recorded(private, WITHDRAWN_EPISODE, episode_id)
             records = withdrawal_records.list_timed(private, began)
             hashed_ids = set(map(ids.uuid8, session_ids))
-            withdrawn.periods += [
-                one.period for one in records if one.mark == WITHDRAWN_SESSION and one.id in hashed_ids
-            ]
+            for record in (one for one in records if one.mark == WITHDRAWN_SESSION and one.id in hashed_ids):
+                is_own = record.id == ids.uuid8(session_ids[0])
+                (withdrawn.periods if is_own else withdrawn.inherited_periods).append(record.period)
             for record, period in withdrawal_records.select_for_project(records, project, renames):
                 if record.mark == WITHDRAWN_PROJECT:
                     withdrawn.periods.append(period)
                 elif record.mark == WITHDRAWN_PHRASE:
                     withdrawn.phrases.append((record.digest, period))
+            if origin not in ("", project):
+                selected = withdrawal_records.select_for_project(records, origin, renames)
+                withdrawn.phrases += [(one.digest, period) for one, period in selected if one.mark == WITHDRAWN_PHRASE]
         names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}
         if any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in databases):
             _add_keyed_lines(withdrawn, settings, databases, session_ids, names, began)

@@ -10,12 +10,12 @@ import msgspec
 from cortex.db.connect import Tx
 from cortex.memory.facts import spellings
 from cortex.memory.model import KNOWN_TYPES
-from cortex.memory.sessions import captured
+from cortex.memory.sessions import captured, kept_sessions, turns
 
 _OWN_KEY_PREFIX = "cortex."
 _OWN_KEYS = (captured.ORIGIN_KEY, captured.SESSION_KEY)
-# A hash, an id or a time. A number would match one by chance.
-_GENERATED = re.compile(r"[0-9a-f-]{16,}|\d{4}-\d\d-\d\dT[\d:.]+Z")
+# A hash, an id, a time, or ids in Base32. A number or a short name would match one by chance.
+GENERATED = re.compile(r"[0-9a-f-]{16,}|[A-Z2-7]{26,}=*|\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 def list_stating(tx: Tx, fact_ids: Iterable[str], text: str) -> list[str]:
@@ -41,14 +41,15 @@ def _fold_text(text: str) -> str:
 
 def _iter_fields(tx: Tx, fact_id: str) -> Iterator[object]:
     """Yield a fact's values, without the labels and hashes that Cortex adds."""
-    query = "SELECT type, tags, meta, content, key, source, thread FROM revision WHERE fact_id = ?"
+    query = "SELECT type, tags, meta, key, content, source, thread FROM revision WHERE fact_id = ?"
     rows: list[Any] = tx.execute(query, (fact_id,)).fetchall()
-    for kind, tags, meta, *texts in rows:
-        yield from texts
+    for kind, tags, meta, key, *texts in rows:
+        is_own = kind == turns.TYPE or kept_sessions.is_saved_session(kind, key)
+        yield from (key, *texts)
         if kind not in KNOWN_TYPES:
             yield kind
         yield from (tag for tag in msgspec.json.decode(tags) if not spellings.is_reserved_tag(tag))
-        yield from _iter_json(msgspec.json.decode(meta or "null"), is_own=False)
+        yield from _iter_json(msgspec.json.decode(meta or "null"), is_own=is_own)
     for (reason,) in tx.execute("SELECT reason FROM vote_reason WHERE fact = ?", (fact_id,)).fetchall():
         yield reason
 
@@ -65,7 +66,7 @@ def _iter_json(value: object, *, is_own: bool) -> Iterator[object]:
         for item in value:
             yield from _iter_json(item, is_own=is_own)
     elif isinstance(value, str):
-        if not (is_own and _GENERATED.fullmatch(value)):
+        if not (is_own and GENERATED.fullmatch(value)):
             yield value
     elif not (is_own or isinstance(value, bool)):
         yield value

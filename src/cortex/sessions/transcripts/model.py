@@ -124,6 +124,7 @@ class ParsedSession(Struct, kw_only=True):
     # The sessions from which it was forked, and all their prompts, which only the screen needs.
     parents: set[str] = set()
     ancestors_prompts: list[Prompt] = []
+    lacks_ancestor: bool = False
     providers: set[str] = set()
     is_subagent: bool = False
     # These describe the last line that was read.

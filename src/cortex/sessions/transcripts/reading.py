@@ -116,9 +116,11 @@ class SessionReader:
         seen = {"", session.id}
         while (parent := min(session.parents - seen, default=None)) and len(seen) <= _ANCESTORS_MAX:
             seen.add(parent)
+            known = len(session.ancestors_prompts)
             for adapter in self._adapters:
                 for file in adapter.find_session(path, parent, list_entries):
                     session.parents |= self._add_ancestor(file).parents
+            session.lacks_ancestor |= len(session.ancestors_prompts) == known or len(seen) > _ANCESTORS_MAX
         for original in filter(None, (adapter.find_original(path) for adapter in self._adapters)):
             # The copy has all prompts, except for the replies in dialogs.
             with suppress(*lines.READ_ERRORS):
