@@ -284,7 +284,7 @@ def answer_no(monkeypatch):
     return questions
 
 
-def test_question_to_forget_a_turn_names_its_episode(monkeypatch):
+def test_question_to_forget_a_turn_names_it(monkeypatch):
     say(DECISION)
     install("claude-code", KEEP)
     (hit, *_) = json.loads(cortex("search", "invoices", "--json")[1])["hits"]
@@ -292,7 +292,7 @@ def test_question_to_forget_a_turn_names_its_episode(monkeypatch):
 
     cortex("forget", hit["fact"]["id"])
 
-    assert questions == ["Permanently erase this turn, and any episode of its session? This cannot be undone. [y/N]"]
+    assert questions == ["Permanently erase this turn? This cannot be undone. [y/N]"]
     assert is_found()
 
 

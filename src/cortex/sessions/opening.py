@@ -51,6 +51,8 @@ class Detail(NamedTuple):
     max_chars: int | None = None
     has_subagents: bool = False
     keeps_secrets: bool = False
+    # True if the session's own hooks have checked the setting `hooks`. This process may have another environment.
+    has_run_hooks: bool = False
     # True if the user chose the project, which may not be the one in which the session ran.
     may_change_project: bool = False
 
@@ -60,7 +62,7 @@ def _keep_message(step: TurnStep) -> TurnStep | None:
 
 
 MESSAGES = Detail(_keep_message)
-WORK = Detail(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX, has_subagents=True)
+WORK = Detail(detail_bytes=HOOK_TRANSCRIPT_BYTES_MAX, has_subagents=True, has_run_hooks=True)
 
 
 class LineSink(Protocol):
@@ -131,8 +133,9 @@ def open_session(
     if detail.may_change_project and Path(folder).is_absolute():
         origin = project_detection.detect(Path(folder), home=project_detection.find_user_home() or Path("/"))
     taken_back = load_withdrawn(settings, session_ids, project, turn_ids, began, origin)
-    is_off = off_switch.excludes_sessions(settings.home, session_ids, folder)
-    is_off = is_off or unkept.is_marked(settings.home, session_ids)
+    is_off = off_switch.is_marked(settings.home, session_ids) or unkept.is_marked(settings.home, session_ids)
+    if not (is_off or detail.has_run_hooks):
+        is_off = off_switch.find_origin(Path(folder) if Path(folder).is_absolute() else None) is not None
     _find_withheld(parsed, taken_back, unkept.list_pauses(settings.home), is_off=is_off)
     # The screen comes before any masking, because a forgotten phrase may be the only cue for a secret.
     session = OpenedSession(
@@ -159,7 +162,7 @@ def open_recent(settings: Settings, entry: RecentSession) -> OpenedSession:
 
 def _open_originals(settings: Settings, session: OpenedSession, project: str) -> list[TranscriptTurn]:
     """Return the turns that a session has copied from another client, with the exclusions of their own session."""
-    original = open_session(settings, Path(session.copied_from), project=project)
+    original = open_session(settings, Path(session.copied_from), WORK._replace(has_run_hooks=False), project=project)
     if original.screen.is_blind:
         return []
     # The copies have their times in whole seconds.

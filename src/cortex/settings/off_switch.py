@@ -43,13 +43,6 @@ def is_marked(home: Path, session_ids: Iterable[str]) -> bool:
     return any(session_id and os.access(_locate_marker(home, session_id), os.F_OK) for session_id in session_ids)
 
 
-def excludes_sessions(home: Path, session_ids: Iterable[str], folder: str) -> bool:
-    """Check whether a session or one that it was forked from must be skipped. Raises a CortexError."""
-    if is_marked(home, session_ids):
-        return True
-    return find_origin(Path(folder) if Path(folder).is_absolute() else None) is not None
-
-
 def _locate_marker(home: Path, session_id: str) -> Path:
     return home / "hooks" / "off" / ids.uuid8(session_id)
 

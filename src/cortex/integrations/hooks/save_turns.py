@@ -14,7 +14,8 @@ from cortex.settings import Settings
 async def save_conversation(config: Settings, queued: QueuedConversation) -> None:
     """Keep the turns that a session's transcript has gained. Raises one of `lines.READ_ERRORS`."""
     project = settings.get_default_project(config, config.home)
-    session = open_session(config, Path(queued.transcript), MESSAGES, project=project, session_id=queued.session)
+    detail = MESSAGES._replace(has_run_hooks=True)
+    session = open_session(config, Path(queued.transcript), detail, project=project, session_id=queued.session)
     if not session.turns or session.is_off or session.is_subagent:
         return
     with closing(open_private_app(config, face="cli", cwd=config.home)) as app:
