@@ -82,3 +82,15 @@ def test_text_is_not_found_in_the_ids_and_times_of_a_session(home):
     with home.open() as memory:
         for text in (episode.meta[TURNS_KEY]["packed"][3:12], turn.meta[ANSWERED_KEY][:10], "prompt_chars"):
             assert memory.forget_many(containing=text).facts == 0, text
+
+
+def test_restore_leaves_the_times_of_an_episode(home):
+    state_rule(home)
+    (episode,) = home.episodes()
+    backup = str(home.folder / "backup")
+    home.run("forget-many", "--containing", episode.valid_from[:10], "--yes")
+    home.run("backup", backup)
+
+    assert run_command(home, "restore", backup)[0] == 0
+
+    assert home.episodes() == [episode]

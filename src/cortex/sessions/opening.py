@@ -261,4 +261,4 @@ def _screen_step(step: TurnStep, screen: SessionScreen, detail: Detail) -> TurnS
 
 def _mask_step(step: TurnStep, mask: Callable[[str], str]) -> TurnStep:
     texts = {name: value for name, value in structs.asdict(step).items() if name not in _LABELS}
-    return structs.replace(step, **mask_value(texts, mask))
+    return structs.replace(step, **mask_value(texts, mask, is_own=False))

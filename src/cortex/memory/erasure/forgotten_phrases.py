@@ -35,6 +35,8 @@ _OPENING_BYTES = {_SENTENCE: 16, _SUBSTRING: 6}
 _HEAD_BYTES = 28
 _TOKEN = compile_lazily(rf"[{UNSPACED}][\u3099\u309a]?|[。！？]|[^\s“”。！？{UNSPACED}]+")
 _SENTENCE_END = re.compile(r"[.!?…。！？][\"')*_`]*$")
+# A hash, an id, a time, or ids in Base32. A number or a short name would match one by chance.
+GENERATED = compile_lazily(r"[0-9a-f-]{16,}|[A-Z2-7]{26,}=*|\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 # The first and the last token of a match.
 type Span = tuple[int, int]
@@ -70,13 +72,15 @@ def mask_text(text: str, began: float, finders: Iterable[Finder]) -> str:
     return "".join([*pieces, text[position:]])
 
 
-def mask_value(value: Any, mask: Callable[[str], str]) -> Any:
-    """Mask all texts of a JSON value."""
+def mask_value(value: Any, mask: Callable[[str], str], *, is_own: bool = True) -> Any:
+    """Mask all texts of a JSON value. If it is one of Cortex's own records, its ids and times stay."""
     if isinstance(value, dict):
-        return {name: mask_value(part, mask) for name, part in value.items()}
+        return {name: mask_value(part, mask, is_own=is_own) for name, part in value.items()}
     if isinstance(value, list):
-        return [mask_value(part, mask) for part in value]
-    return mask(value) if isinstance(value, str) else value
+        return [mask_value(part, mask, is_own=is_own) for part in value]
+    if not isinstance(value, str) or (is_own and GENERATED().fullmatch(value)):
+        return value
+    return mask(value)
 
 
 def hash_sentence(words: Words) -> bytes:

@@ -8,14 +8,13 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
+from cortex.memory.erasure.forgotten_phrases import GENERATED
 from cortex.memory.facts import spellings
 from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.sessions import captured, kept_sessions, turns
 
 _OWN_KEY_PREFIX = "cortex."
 _OWN_KEYS = (captured.ORIGIN_KEY, captured.SESSION_KEY)
-# A hash, an id, a time, or ids in Base32. A number or a short name would match one by chance.
-GENERATED = re.compile(r"[0-9a-f-]{16,}|[A-Z2-7]{26,}=*|\d{4}-\d\d-\d\dT[\d:.]+Z")
 
 
 def list_stating(tx: Tx, fact_ids: Iterable[str], text: str) -> list[str]:
@@ -66,7 +65,7 @@ def _iter_json(value: object, *, is_own: bool) -> Iterator[object]:
         for item in value:
             yield from _iter_json(item, is_own=is_own)
     elif isinstance(value, str):
-        if not (is_own and GENERATED.fullmatch(value)):
+        if not (is_own and GENERATED().fullmatch(value)):
             yield value
     elif not (is_own or isinstance(value, bool)):
         yield value

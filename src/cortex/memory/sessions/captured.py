@@ -38,8 +38,9 @@ IS_CANDIDATE = (
     " AND unixepoch(r.valid_until) - unixepoch(r.valid_from) <= 1)"
 )
 
-# A condition for a scan of all revisions. It reads the types from an index, and so never touches a turn's long row.
-SKIPS_TURNS = f"r.id IN (SELECT id FROM revision WHERE type <> '{turns.TYPE}')"
+# A condition for a scan of all revisions. It reads the types from an index, and so never touches the long row of a turn
+# or an imported message.
+SKIPS_TURNS = f"r.id IN (SELECT id FROM revision WHERE type NOT IN ('{turns.TYPE}', 'episode'))"
 
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CURRENT_TEXT = (

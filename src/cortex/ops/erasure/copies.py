@@ -207,7 +207,7 @@ class Coverage:
         if is_indexed and not self._openings.may_match(msgspec.json.encode(texts).decode().replace("\\n", " ")):
             return False
         mask = partial(self.mask, project=fact.project, began=times.to_micros(fact.valid_from) / 1e6)
-        return bool(forgotten_phrases.mask_value(texts, mask) != texts)
+        return bool(forgotten_phrases.mask_value(texts, mask, is_own=fact.type != turns.TYPE) != texts)
 
     def has_withdrawn_turn(self, episode: Fact) -> bool:
         """An episode that names no turns belongs to every turn of its session."""
