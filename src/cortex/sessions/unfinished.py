@@ -14,7 +14,7 @@ from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions.transcripts.endings import SessionEnding, may_have_rewound, read_ending
 from cortex.sessions.transcripts.files import locate_transcript
-from cortex.sessions.transcripts.model import parse_seconds
+from cortex.sessions.transcripts.model import ParsedSession, parse_seconds
 from cortex.settings import Settings
 from cortex.settings.project_detection import find_worktree, read_branch
 
@@ -82,6 +82,10 @@ def is_cut_off(entry: RecentSession, ending: SessionEnding) -> bool:
     return entry.phase == "ended" and ending.kind not in ("answer", "text", "long")
 
 
+def is_end_forgotten(session: ParsedSession) -> bool:
+    return bool(session.turns) and session.turns[-1].withheld == "forgotten"
+
+
 def _is_in_turn(entry: RecentSession, ending: SessionEnding) -> bool:
     """Check whether a turn began after the last one ended. The turns of a goal begin without a prompt."""
     has_resumed = ending.kind == "work" and 0 < entry.answered_at < parse_seconds(ending.time)
@@ -134,10 +138,14 @@ def _catch_up(settings: Settings, entry: RecentSession) -> tuple[float, SessionE
     os.stat(entry.worktree)  # noqa: PTH116
     later_prompts = [offset for offset in entry.unchecked_offsets if offset > entry.title_offset]
     is_title_stale = may_have_rewound(path, later_prompts) if entry.title else entry.has_new_file
-    if (is_title_stale or entry.is_title_stale) and not entry.has_secret:
+    needs_title = (is_title_stale or entry.is_title_stale) and not entry.has_secret
+    if needs_title or (entry.is_title_stale and is_cut_off(entry, ending)):
         from cortex.sessions import opening, screen  # only a rewind or a `forget` makes it necessary to read it all
 
-        entry.title = screen.read_title(opening.open_recent(settings, entry))
+        session = opening.open_recent(settings, entry)
+        entry.title = screen.read_title(session) if needs_title else ""
+        if is_end_forgotten(session):  # the task before it was not cut off
+            ending = SessionEnding("answer")
     return active_at, ending
 
 

@@ -135,12 +135,18 @@ class RemoveCommand(OperationCommand):
 
     def _remove_one(self, data: dict[str, object], options: Globals) -> int:
         settings = load(options).settings
-        fact = _show_fact(settings, str(data["id"]), includes_copies=_choose_removal(self.operation) is _ERASE)
+        removal = _choose_removal(self.operation)
+        try:
+            fact = _show_fact(settings, str(data["id"]), includes_copies=removal is _ERASE)
+        except NotFound:
+            if removal is not _ERASE or settings.url is not None:
+                raise
+            # Only an erasure finds a fact that a rewind has hidden.
+            return _remove_many(BY_REQUEST[ForgetFacts], {"ids": [data["id"]]}, options)
         text = fact.content[:SHOWN_TEXT_CHARS] + "…" * (len(fact.content) > SHOWN_TEXT_CHARS)
         heading = f"{shorten_id(fact.id)}  {terminal.one_line(fact.project)}  {format_count(fact.revision, 'revision')}"
         terminal.say([heading, *terminal.format_block(text, "  | ")])
         terminal.say(f"other version {shorten_id(one.id)}  {terminal.one_line(one.content)}" for one in fact.versions)
-        removal = _choose_removal(self.operation)
         selection = _describe_selection(fact)
         if removal is _ERASE:
             with suppress(Forbidden):  # a server previews only for an admin
@@ -231,7 +237,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
         terminal.note(["--source must match exactly; `cortex list --source TEXT --ids` lists the ids for part of one"])
     withdraws = isinstance(result, ForgottenFacts) and result.withdraws
     if data.get("thread") and not (result.facts or options.json or (withdraws and request.yes)):
-        terminal.note(["--thread must match exactly; `cortex show ID` prints the thread of a turn"])
+        terminal.note(["--thread must match exactly, with a complete id; `cortex show ID` prints the thread of a turn"])
     files = result.file_versions if isinstance(result, ForgottenFacts) else []
     if request.yes or not (result.facts or files or withdraws):
         return code
@@ -242,7 +248,7 @@ def _remove_many(operation: Operation, data: dict[str, object], options: Globals
     if isinstance(result, ForgottenFacts):
         count += _count_copies(result)
     if withdraws and not result.facts:
-        count = "this from the agent sessions so far" + count.removeprefix("0 facts")
+        count = "it from Cortex's view of past agent sessions" + count.removeprefix("0 facts")
     if not can_prompt(options):
         flags = "--all --yes" if data.get("whole_project") else "--yes"
         terminal.note([f"{removal.declined}: pass {flags} to {removal.with_yes.format(count)}"])

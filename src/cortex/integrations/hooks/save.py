@@ -54,7 +54,7 @@ from cortex.ops.kept_turns import embed_turns
 from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Instant
 from cortex.ops.search.catch_up import catch_up
-from cortex.sessions import keeping, session_log, session_summary, withdrawn
+from cortex.sessions import keeping, session_log, session_summary, unfinished, withdrawn
 from cortex.sessions.opening import OpenedSession, ReportedTurn, open_session
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_episode import describe_episode, uses_code_memory
@@ -169,7 +169,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
         return
     entry = recent_sessions.find_session(recent_sessions.read_sessions(home), session.session)
     screen = TextScreen(log)
-    is_cut_off = save_tracking.is_cut_off(session, entry)
+    is_cut_off = save_tracking.is_cut_off(session, entry) and not unfinished.is_end_forgotten(transcript)
     # The changes of shell commands are unknown, so a run that was cut off at work may have made some.
     has_worked = bool(log.files or log.commits or log.quiet_commits) or (is_cut_off and log.looked)
     is_idle = _has_only_scripted_prompts(config, transcript) and not has_worked

@@ -5,7 +5,7 @@ and copies are inferred. An inference can be wrong, so such a fact is erased onl
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
@@ -28,6 +28,10 @@ from cortex.retrieval.index import full_text, small_projects
 _SEARCHED_PHRASES_MAX = 200
 # The same holds for projects with up to this many other revisions.
 _SCANNED_ROWS_MAX = 300
+# A short line in this many other turns is a stock phrase, such as "What do you think?", and makes none a copy.
+_STOCK_TURNS_MIN = 3
+_STOCK_WORDS_MAX = 7
+_CUT_OFF = text_lines.split_words(f"{kept_sessions.UNFINISHED}: {kept_sessions.CUT_OFF}")
 _REVISIONS = (
     f"SELECT p.name, r.rev, r.valid_from, r.recorded_at, r.retired_at, {file_parts.COLUMNS} {lookup.FROM}"
     " WHERE r.fact_id = ? ORDER BY r.number"
@@ -44,9 +48,10 @@ class ForgottenText:
         self.parts = set(parts)
         for part in self.parts:
             phrases = list_phrases(part)
-            # All of a client's sessions have this line.
+            # Unrelated sessions have these lines too.
             if client := kept_sessions.find_client_line(part.key, part.content):
-                phrases = [words for words in phrases if words != text_lines.split_words(client)]
+                common = (text_lines.split_words(client), _CUT_OFF, _CUT_OFF[1:])
+                phrases = [words for words in phrases if words not in common]
             self.lines.update(phrases)
             distinctive = list(filter(text_lines.is_distinctive, phrases))
             self._distinctive.update(distinctive)
@@ -72,12 +77,16 @@ class ForgottenText:
         if not self._filter.may_match(text):
             return False
         words = text_lines.split_words(text)
-        return words in self._short_texts or any(
-            words[start : start + length] in self._distinctive
+        return words in self._short_texts or any(self._find_lines(words))
+
+    def _find_lines(self, words: Words) -> Iterator[Words]:
+        return (
+            words[start : start + length]
             for start, word in enumerate(words)
             if word in self._first_words
             for size in range(1, PHRASE_WORDS_MIN + 1)
             for length in self._lengths.get(words[start : start + size], ())
+            if words[start : start + length] in self._distinctive
         )
 
     def find_facts(self, tx: Tx, reach: ProjectAccess, excluded: Collection[str]) -> list[str]:
@@ -102,12 +111,22 @@ class ForgottenText:
                 holders.add(fact_id)
         # Other text is removed from the turns, so only the repetitions of a turn remain there.
         if any(part.is_turn for part in self.parts):
-            of_turns = self.select_parts(lambda part: part.is_turn)
-            holders.update(of_turns.find_turns(tx, None, excluded))
+            holders.update(self.select_parts(lambda part: part.is_turn).find_repeats(tx, excluded))
         return sorted(holders.difference(excluded))
 
-    def find_turns(self, tx: Tx, names: tuple[str, ...] | None, excluded: Collection[str] = ()) -> list[str]:
-        """Return the kept turns of these projects, or of all, that have the text."""
+    def find_repeats(self, tx: Tx, excluded: Collection[str]) -> Iterator[str]:
+        """Yield the kept turns that have a line of the text, other than a stock phrase."""
+        holders: dict[Words, set[str]] = defaultdict(set)
+        for fact_id, content in self.find_turns(tx, None, excluded).items():
+            words = text_lines.split_words(content)
+            for line in set(self._find_lines(words)) or [words]:
+                holders[line].add(fact_id)
+        for line, fact_ids in holders.items():
+            if len(line) > _STOCK_WORDS_MAX or len(fact_ids) < _STOCK_TURNS_MIN:
+                yield from fact_ids
+
+    def find_turns(self, tx: Tx, names: tuple[str, ...] | None, excluded: Collection[str] = ()) -> dict[str, str]:
+        """Return the content of the kept turns that have the text, by id. Without `names`, all projects count."""
         phrases = [f'"{" ".join(words)}"' for words in self._distinctive]
         condition, bindings = build_system_filters(names).to_project_sql()
         if 0 < len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
@@ -119,7 +138,7 @@ class ForgottenText:
             bindings,
         )
         skipped = set(excluded)
-        return [fact_id for fact_id, content in rows if fact_id not in skipped and self.occurs_in(content)]
+        return {fact_id: content for fact_id, content in rows if fact_id not in skipped and self.occurs_in(content)}
 
     def _occurs_in_part(self, part: FilePart) -> bool:
         return any(map(self.occurs_in, {part.content, part.split_label()[1], part.key or ""}))

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import re
 import sys
 from collections.abc import Collection
 from contextlib import suppress
@@ -31,6 +32,8 @@ from cortex.settings.project_detection import USER, check_name, find_user_home
 
 # The folders in which the clients keep their transcripts.
 _TRANSCRIPTS = {"claude": "projects", "codex": "sessions", "copilot": "session-state", "gemini": "tmp"}
+# A shortened id matches no transcript, but its end would match the session's episode and rules.
+_SHORTENED_ID = re.compile(r"[0-9a-f-]{1,31}")
 
 
 class Erasure(Struct):
@@ -209,7 +212,8 @@ def _select_sessions(erasure: Erasure, selector: selection.FactSelector) -> None
     elif selector.thread is None:
         erasure.containing = selector.containing
     elif selector.containing is None and selector.thread.startswith(turns.THREAD_PREFIX):
-        erasure.session_id = selector.thread.removeprefix(turns.THREAD_PREFIX)
+        session_id = selector.thread.removeprefix(turns.THREAD_PREFIX)
+        erasure.session_id = None if _SHORTENED_ID.fullmatch(session_id) else session_id
     erasure.outcome.withdraws = bool(erasure.emptied_project or erasure.containing or erasure.session_id)
 
 

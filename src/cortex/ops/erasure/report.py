@@ -97,6 +97,8 @@ class ErasureOutcome(Struct):
     patterns: list[str] = []
     quoting: list[str] = []
     derived: list[Fact] = []
+    # True if the hooks save one of the erased episodes again.
+    rebuilds: bool = False
     # The turns and episodes that would lose a sentence, the turns that did, and the ids of the episodes' clean copies.
     masked: list[Fact] = []
     cleaned_turns: list[str] = []
@@ -229,7 +231,7 @@ def _describe_preview(outcome: ErasureOutcome, selector: FactSelector) -> Iterat
     yield from (selected.note for selected in outcome.selections)
     yield from outcome.unselected
     if outcome.withdraws:
-        yield "Confirming, or passing --yes, also keeps it out of whatever Cortex reads from agent sessions so far."
+        yield "Cortex will also ignore it in the transcripts of your past agent sessions."
 
 
 def _describe_erasure(outcome: ErasureOutcome) -> Iterator[str]:
@@ -287,6 +289,8 @@ def _describe_plans(outcome: ErasureOutcome, verb: str) -> Iterator[str]:
 
 
 def _describe_copies(outcome: ErasureOutcome) -> Iterator[str]:
+    if outcome.rebuilds:
+        yield "The hooks save an erased episode again from the rest of its session."
     for thread in outcome.threads:
         yield f"The episode's session is not forgotten: to forget it too, run `cortex forget --thread {thread}`."
     reasons = dict.fromkeys(outcome.copies, "quotes") | outcome.spared

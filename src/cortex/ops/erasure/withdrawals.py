@@ -84,7 +84,14 @@ async def preview(erasure: Erasure) -> None:
             outcome.derived.append(await store.ctx.database.read(partial(lookup.get_current, fact_id=fact_id)))
         outcome.masked += [fact for fact in copies.masked if fact.id not in selected]
         outcome.spared |= {fact_id: why for fact_id, why in copies.spared.items() if fact_id not in selected}
+    _note_rebuilds(erasure)
     await _explain_copies(erasure)
+
+
+def _note_rebuilds(erasure: Erasure) -> None:
+    is_selected = bool(erasure.containing) and any(one.is_session for part in erasure.parts for one in part.text.parts)
+    is_derived = any(kept_sessions.is_saved_session(fact.type, fact.key) for fact in erasure.outcome.derived)
+    erasure.outcome.rebuilds = (is_selected or is_derived) and not erasure.session_id
 
 
 async def list_rebuilt(erasure: Erasure) -> list[Fact]:
@@ -125,9 +132,15 @@ async def _commit(ctx: Context, records: Sequence[Record], links: Sequence[TurnL
 
 def _list_statements(erasure: Erasure) -> Iterator[tuple[Part, ForgottenText]]:
     """Yield the parts' texts. The lines of a turn or an episode, such as "All tests pass", say nothing about others."""
+
+    def is_statement(one: FilePart) -> bool:
+        # The record of the session or the text covers an imported message, which is then no more than a turn.
+        is_imported = erasure.outcome.withdraws and (one.thread or "").startswith(turns.THREAD_PREFIX)
+        return not (one.is_turn or one.is_session or is_imported)
+
     for part in {id(part): part for part in (*erasure.parts, *erasure.done)}.values():
         if part.role != "quote" and erasure.emptied_project in (None, USER):
-            yield part, part.text.select_parts(lambda one: not (one.is_turn or one.is_session))
+            yield part, part.text.select_parts(is_statement)
 
 
 def _make_hint(erasure: Erasure) -> Hint:
@@ -272,6 +285,7 @@ async def settle_erasure(erasure: Erasure) -> None:
         raise
     if position > settled:
         await _commit(private, [withdrawal_records.make_settled(position)])
+    _note_rebuilds(erasure)
     await _explain_copies(erasure)
 
 
@@ -373,7 +387,10 @@ def _clean_hook_files(erasure: Erasure, coverage: Coverage) -> None:
         return "" if coverage.covers_session(session_id, project, at) else coverage.mask(text, project, at)
 
     def is_affected(entry: RecentSession) -> bool:
-        return entry.uses_memory(settings) and coverage.outdates_title(entry)
+        return entry.uses_memory(settings) and (coverage.outdates_title(entry) or is_branch_covered(entry))
+
+    def is_branch_covered(entry: RecentSession) -> bool:
+        return clean_text(entry.branch, entry.session, entry.project, entry.prompted_at) != entry.branch
 
     left = erasure.outcome.files_left
     left += [path for path in save_queue.withdraw_entries(settings, clean_text) if path not in left]
@@ -384,6 +401,8 @@ def _clean_hook_files(erasure: Erasure, coverage: Coverage) -> None:
             for entry in filter(is_affected, entries):
                 entry.title = ""
                 entry.is_title_stale = True
+                if is_branch_covered(entry):
+                    entry.branch = ""
                 if coverage.covers_session(entry.session, entry.project, entry.prompted_at):
                     entry.is_withdrawn = True
                     entry.has_steps_left = False
