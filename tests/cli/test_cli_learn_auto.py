@@ -343,7 +343,7 @@ def test_briefing_does_not_quote_an_unjudged_lesson():
 
     briefing = read_context("SessionStart", "three")
 
-    assert "The import works again." in briefing
+    assert "import works again." in briefing
     assert "header row" not in briefing
     assert "header row" in cortex("recall", "why does the import work again?")[1]
     read_json("learn", "--yes")

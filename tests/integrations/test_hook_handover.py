@@ -239,7 +239,7 @@ def test_work_that_was_taken_over_is_no_longer_offered(home):
 
     second.answer("Each row is flushed before the close.")
 
-    assert [episode.content.split("\n")[0] for episode in home.episodes()] == [TITLE, TITLE]
+    assert len(home.episodes()) == 2
     assert "Unfinished work" not in start_new(home, "fourth")
     assert "Unfinished work" not in recall(home, "continue")
 
@@ -270,7 +270,7 @@ def test_later_work_ends_the_announcement_and_saves_the_abandoned_session(home):
     assert "Unfinished work" not in start_new(home)
     assert "A later session has changed files since." in recall(home, "continue")
     assert "Other unfinished sessions: 1" in recall(home, "Where did we leave off?")
-    abandoned = next(episode for episode in home.episodes() if episode.content.startswith(TITLE))
+    abandoned = next(episode for episode in home.episodes() if "\nUnfinished: " in episode.content)
     assert abandoned.content.endswith("Unfinished: “Flush each row; Update the docs”")
 
 

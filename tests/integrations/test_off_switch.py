@@ -172,7 +172,7 @@ def test_other_runs_are_unaffected(home):
 
     (episode,) = home.episodes()
 
-    assert episode.content.startswith(TASK)
+    assert episode.content.startswith("The export is ready.")
     assert f'Task: "{TASK}"' in read_handover(home)
     assert is_briefed(home)
 

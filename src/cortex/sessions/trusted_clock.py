@@ -24,6 +24,6 @@ def limit_jump(home: Path, now: str) -> str:
         trusted = seen
         seen = now
     if [trusted, seen] != stored:
-        path.parent.mkdir(mode=0o700, exist_ok=True)
+        path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         files.replace_atomically(path, f"{trusted} {seen}".encode())
     return min(now, times.add_seconds(trusted, seconds=_JUMP_SECONDS_MAX))
