@@ -12,7 +12,7 @@ def _consent(home):
     set_hook_options(home, KEEP)
 
 
-@pytest.mark.parametrize("by", ["thread", "text"])
+@pytest.mark.parametrize("by", ["thread", "text", "source"])
 def test_forgetting_an_imported_session_masks_no_other(home, by):
     other = begin_chat(home)
     other.work("Restyle the home page. What do you think?", "Restyled.")
@@ -21,12 +21,26 @@ def test_forgetting_an_imported_session_masks_no_other(home, by):
     session.work("Bill Greta. What do you think?", "Billed.")
     session.end()
     home.run("import", str(session.path))
-    selection = ("--thread", f"session:{session.id}") if by == "thread" else ("--containing", "Greta")
+    selections = {
+        "thread": ("--thread", f"session:{session.id}"),
+        "text": ("--containing", "Greta"),
+        "source": ("--source", session.path.name),
+    }
 
-    run_command(home, "forget", *selection, "--yes")
+    run_command(home, "forget", *selections[by], "--yes")
 
-    assert ["What do you think?" in turn.content for turn in list_turns(home)] == [True]
+    assert ["What do you think?" in turn.content for turn in list_turns(home)] == [True] * (1 + (by == "source"))
+    assert not any(fact.thread for fact in home.private_facts())
     assert "What do you think?" in read_learn_request(home)
+
+
+def test_program_with_a_database_of_its_own_gets_no_private_one(home):
+    begin_chat(home).work("Bill Greta.")
+
+    with home.open(home.work / "app.db") as memory:
+        memory.forget(memory.store("The ledger closes on Fridays").id)
+
+    assert not (home.work / "app.db.private").exists()
 
 
 def test_stock_phrase_makes_no_turn_a_copy(home):

@@ -30,7 +30,7 @@ _SEARCHED_PHRASES_MAX = 200
 _SCANNED_ROWS_MAX = 300
 # A short line in this many other turns is a stock phrase, such as "What do you think?", and makes none a copy.
 _STOCK_TURNS_MIN = 3
-_STOCK_WORDS_MAX = 7
+STOCK_WORDS_MAX = 7
 _CUT_OFF = text_lines.split_words(f"{kept_sessions.UNFINISHED}: {kept_sessions.CUT_OFF}")
 _REVISIONS = (
     f"SELECT p.name, r.rev, r.valid_from, r.recorded_at, r.retired_at, {file_parts.COLUMNS} {lookup.FROM}"
@@ -122,7 +122,7 @@ class ForgottenText:
             for line in set(self._find_lines(words)) or [words]:
                 holders[line].add(fact_id)
         for line, fact_ids in holders.items():
-            if len(line) > _STOCK_WORDS_MAX or len(fact_ids) < _STOCK_TURNS_MIN:
+            if len(line) > STOCK_WORDS_MAX or len(fact_ids) < _STOCK_TURNS_MIN:
                 yield from fact_ids
 
     def find_turns(self, tx: Tx, names: tuple[str, ...] | None, excluded: Collection[str] = ()) -> dict[str, str]:

@@ -92,7 +92,11 @@ def has_sessions(stores: Stores) -> bool:
     """Check whether the caller may have agent sessions. For anyone else, an erasure creates no private database."""
     if not stores.is_owner or stores.is_postgres or any(one.ctx.caller.grant.is_user_view for one in stores.local):
         return False
-    return stores.private is not None or has_clients(stores.settings)
+    if stores.private is not None:
+        return True
+    is_program = any(one.ctx.caller.face == "python" for one in stores.local)
+    is_own_file = is_program and not stores.settings.db.is_relative_to(stores.settings.home)
+    return not is_own_file and has_clients(stores.settings)
 
 
 def has_clients(settings: Settings) -> bool:

@@ -18,7 +18,7 @@ from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import WITHDRAWN_PHRASE, WITHDRAWN_PROJECT, WITHDRAWN_SESSION, WITHDRAWN_TURN
 from cortex.memory.erasure import forgotten_phrases, withdrawal_records
 from cortex.memory.erasure.erasure import select_unerased
-from cortex.memory.erasure.erasure_plan import ForgottenText
+from cortex.memory.erasure.erasure_plan import STOCK_WORDS_MAX, ForgottenText
 from cortex.memory.erasure.withdrawal_records import Record, make_digest
 from cortex.memory.facts import lookup
 from cortex.memory.facts.file_parts import FilePart
@@ -135,12 +135,16 @@ def _list_statements(erasure: Erasure) -> Iterator[tuple[Part, ForgottenText]]:
 
     def is_statement(one: FilePart) -> bool:
         # The record of the session or the text covers an imported message, which is then no more than a turn.
-        is_imported = erasure.outcome.withdraws and (one.thread or "").startswith(turns.THREAD_PREFIX)
+        is_imported = erasure.outcome.withdraws and _is_message(one)
         return not (one.is_turn or one.is_session or is_imported)
 
     for part in {id(part): part for part in (*erasure.parts, *erasure.done)}.values():
         if part.role != "quote" and erasure.emptied_project in (None, USER):
             yield part, part.text.select_parts(is_statement)
+
+
+def _is_message(part: FilePart) -> bool:
+    return (part.thread or "").startswith(turns.THREAD_PREFIX)
 
 
 def _make_hint(erasure: Erasure) -> Hint:
@@ -155,10 +159,11 @@ async def _plan_records(erasure: Erasure) -> _Planned:
     for part, text in _list_statements(erasure):
         if any(part is other for other in erasure.recorded_parts or ()):
             continue
+        # An imported message has stock phrases such as "What do you think?", which other sessions have too.
+        stated = set(text.select_parts(lambda one: not _is_message(one)).list_distinctive())
+        phrases = [words for words in text.list_distinctive() if words in stated or len(words) > STOCK_WORDS_MAX]
         for project in (USER,) if USER in part.projects else part.projects:
-            timed += [
-                (WITHDRAWN_PHRASE, project, forgotten_phrases.hash_sentence(words)) for words in text.list_distinctive()
-            ]
+            timed += [(WITHDRAWN_PHRASE, project, forgotten_phrases.hash_sentence(words)) for words in phrases]
     if erasure.recorded_parts is None:
         if erasure.containing:
             timed.append((WITHDRAWN_PHRASE, erasure.project, forgotten_phrases.hash_substring(erasure.containing)))
