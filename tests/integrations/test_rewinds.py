@@ -176,7 +176,7 @@ def test_imported_messages_are_hidden_with_their_turn(home, options):
     first.work(TASK)
     second = first.open_window()
     first.work("Count the wombats", "There are nine wombats.")
-    home.run("import", str(first.path), "--private")
+    home.run("import", str(first.path))
 
     def list_messages():
         return [fact for fact in list_facts(home, "--every") if fact["thread"]]

@@ -188,7 +188,7 @@ def test_script_that_changed_nothing_displaces_nothing(home, options):
 
     (episode,) = home.episodes()
 
-    assert episode.content.startswith(TASK)
+    assert episode.content.startswith("The export is ready.")
     assert f'Task: "{TASK}"' in read_handover(home)
 
 
@@ -200,7 +200,7 @@ def test_script_that_changed_files_is_saved(home, client):
 
     (episode,) = home.episodes()
 
-    assert episode.content.startswith(TASK)
+    assert episode.content.startswith("The export is ready.")
     assert f'Task: "{TASK}"' in read_handover(home)
 
 

@@ -24,7 +24,7 @@ def test_forgetting_an_imported_session_masks_no_other(home, by):
     selections = {
         "thread": ("--thread", f"session:{session.id}"),
         "text": ("--containing", "Greta"),
-        "source": ("--source", session.path.name),
+        "source": ("--source", f"~/{session.path.relative_to(home.folder).as_posix()}"),
     }
 
     run_command(home, "forget", *selections[by], "--yes")
