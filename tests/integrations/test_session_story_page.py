@@ -69,7 +69,7 @@ def find_story(browser: httpx2.Client) -> str:
 
 
 def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None:
-    (episode,) = home.episodes()
+    assert len(home.episodes()) == 1
     with home.open() as memory:
         rule = next(fact.id for fact in memory.list_facts() if fact.content == RULE)
 
@@ -90,7 +90,7 @@ def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None
         assert "ferry" not in browser.get(address).text
         assert SECOND in browser.get(address).text
 
-        home.run("forget", episode.id, "--yes")
+        home.run("forget", "--thread", "session:session-1", "--yes")
         assert not re.search("quokka|wombat|rounded", browser.get(address).text + browser.get("/activity").text)
         assert "no saved episode" in browser.get(address).text
 
