@@ -48,7 +48,7 @@ from cortex.ops.node_state.api_key_records import has_key_holders
 from cortex.ops.verification import restorable
 from cortex.ops.votes import log
 from cortex.retrieval.index import full_text, hnsw
-from cortex.settings import Settings, kept_copies
+from cortex.settings import Settings, kept_copies, unkept
 from cortex.settings.uploads import locate_uploads
 from cortex.votes import log as logs
 
@@ -170,16 +170,17 @@ def restore(
 
 def settle_restored(settings: Settings) -> list[str]:
     """Erase what the withdrawal records cover, because the backup may have copies that the replaced data lacked."""
-    if not private_record.has_content(settings.private_db):
-        return []
     try:
+        unkept.reset_hash_dates(settings.home)
+        if not private_record.has_content(settings.private_db):
+            return []
         with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
             if not withdrawal_records.read_position(tx):
                 return []
         open_database = open_app if settings.url is None else open_private_app
         with closing(open_database(settings, face="cli", cwd=settings.home)) as app:
             asyncio.run(received.settle(app.context, after=0))
-    except (CortexError, apsw.Error) as error:  # The restore itself has succeeded.
+    except (CortexError, apsw.Error, OSError) as error:  # The restore itself has succeeded.
         return [f"cannot check the restored conversations for forgotten text: {error}"]
     return []
 

@@ -57,7 +57,8 @@ WITHDRAWN_PROJECT = f"{PREFIX}61"  #: The agent sessions of a project are forgot
 WITHDRAWN_PHRASE = f"{PREFIX}62"  #: A phrase is forgotten in the agent sessions up to a time
 WITHDRAWN_TURN = f"{PREFIX}63"  #: A turn is forgotten, with the facts that came from it
 WITHDRAWN_EPISODE = f"{PREFIX}64"  #: The episode of an agent session is forgotten
-SETTLED = f"{PREFIX}65"  #: The position in the ledger up to which those marks are applied
+CLOCK_AHEAD = f"{PREFIX}65"  #: The time of such a mark was in the future, so its clock was wrong
+SETTLED = f"{PREFIX}66"  #: The position in the ledger up to which those marks are applied
 # The marks of `memory/sessions/turn_links.py` and `hidden_turns.py`. Only a private database has them.
 SOURCE_TURN = f"{PREFIX}68"  #: The link from a fact to a turn that it came from
 DERIVED = f"{PREFIX}69"  #: The link from the turn to that fact

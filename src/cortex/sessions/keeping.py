@@ -12,6 +12,7 @@ from msgspec import structs
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
+from cortex.memory.erasure import withdrawal_records
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -50,6 +51,7 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
     plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
     links, changes = await ctx.database.read(plan)
     await capturing.link_turns(ctx, links, changes)
+    await capturing.record_withdrawals(ctx, await ctx.database.read(withdrawal_records.plan_clock_marks))
     if await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
         await _settle(ctx, 0)
 

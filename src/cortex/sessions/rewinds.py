@@ -32,6 +32,7 @@ class SessionOutline(NamedTuple):
     # True if a turn that the transcript lacks was rewound too.
     lacks_rewound: bool
     parents: set[str]
+    began: str
 
 
 def outline_session(session: OpenedSession, client: str) -> SessionOutline:
@@ -46,7 +47,10 @@ def outline_session(session: OpenedSession, client: str) -> SessionOutline:
     }
     sources = [source for turn_id, own in parts.items() if (source := _outline_turn(turn_id, own)).at]
     is_intact = bool(sources) and not (session.damaged_lines or session.has_oversized_lines)
-    return SessionOutline(session.id, sources, rewound, is_intact and client in DELETES_UNDONE_TURNS, session.parents)
+    lacks_rewound = is_intact and client in DELETES_UNDONE_TURNS
+    starts = [identity.read_time(session.began), *(source.at for source in sources)]
+    began = min(filter(None, starts), default="")
+    return SessionOutline(session.id, sources, rewound, lacks_rewound, session.parents, began)
 
 
 def _outline_turn(turn_id: str, parts: list[TranscriptTurn]) -> SourceTurn:
@@ -65,7 +69,9 @@ def plan_changes(
 ) -> tuple[list[TurnLink], list[MarkChange]]:
     """Return the missing links and marks. A fork can keep a turn of its source visible, but cannot hide it."""
     session_id = outline.session_id
-    links = turn_links.find_links(tx, session_id, outline.sources, lesson_ids, lacks_rewound=outline.lacks_rewound)
+    links = turn_links.find_links(
+        tx, session_id, outline.sources, lesson_ids, began=outline.began, lacks_rewound=outline.lacks_rewound
+    )
     if outline.lacks_rewound or any(outline.rewound.values()):  # a message needs a link only to be hidden
         messages = turn_links.find_message_links(tx, session_id)
         links += [link for link in messages if outline.rewound.get(link.turn_id, outline.lacks_rewound)]

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from functools import cached_property
+from itertools import product
 from pathlib import Path
 
 import apsw
@@ -14,15 +15,22 @@ from cortex.db.sqlite_errors import translate
 from cortex.ledger.mark_entries import WITHDRAWN_EPISODE, WITHDRAWN_PHRASE, WITHDRAWN_PROJECT, WITHDRAWN_SESSION
 from cortex.memory.erasure import forgotten_phrases, withdrawal_records
 from cortex.memory.erasure.forgotten_phrases import Finder, KeyedLines, ListedPhrases, SaltedPhrases
-from cortex.memory.erasure.withdrawal_records import Period
+from cortex.memory.erasure.withdrawal_records import Period, Record
 from cortex.memory.facts.file_parts import hash_words
 from cortex.memory.projects import private_record
-from cortex.memory.sessions import kept_sessions, recent_sessions
+from cortex.memory.projects.projects import ProjectRename
+from cortex.memory.sessions import kept_sessions, recent_sessions, turns
 from cortex.ops import kept_turns
 from cortex.settings import Settings, unkept
 
 # Release 0.4.0 replaced an episode that lost a quote by a copy, within this time.
 _COPY_SECONDS = 60
+# An entry keeps the name that its project had then.
+_WAS_SAVED_IN = (
+    "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
+    " CROSS JOIN transactions AS t ON (t.log, t.idx) = (r.log, r.idx)"
+    " WHERE p.name = :new AND t.project = :old AND r.{column} = :value"
+)
 _HAS_COPY = (
     "SELECT 1 FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id WHERE r.key = ? AND r.recorded_at < ?"
 )
@@ -78,23 +86,21 @@ def load_withdrawn(
         shared = stack.enter_context(_read(settings, settings.db)) if settings.url is None else None
         databases = [tx for tx in (private, shared) if tx is not None]
         renames = withdrawal_records.list_renames(databases, settings)
+        session_id = next(iter(session_ids), "")
+        renamed_at = _find_rename(databases, session_id, [rename for rename in renames if rename.new == project])
         if private is not None:
             withdrawn.position = withdrawal_records.read_position(private)
             withdrawn.turn_ids = {turn_id for turn_id in turn_ids if kept_turns.is_forgotten(private, turn_id)}
-            episode_id = ids.uuid8(kept_sessions.make_session_key(next(iter(session_ids), "")))
+            episode_id = ids.uuid8(kept_sessions.make_session_key(session_id))
             withdrawn.lacks_episode = withdrawal_records.is_recorded(private, WITHDRAWN_EPISODE, episode_id)
             records = withdrawal_records.list_timed(private, began)
-            hashed_ids = set(map(ids.uuid8, session_ids))
-            for record in (one for one in records if one.mark == WITHDRAWN_SESSION and one.id in hashed_ids):
-                is_own = record.id == ids.uuid8(session_ids[0])
-                (withdrawn.periods if is_own else withdrawn.inherited_periods).append(record.period)
+            _add_sessions(withdrawn, records, session_ids)
             for record, period in withdrawal_records.select_for_project(records, project, renames):
-                if record.mark == WITHDRAWN_PROJECT:
+                is_of_predecessor = record.project == project and period.until < renamed_at
+                if record.mark == WITHDRAWN_PROJECT and not is_of_predecessor:
                     withdrawn.periods.append(period)
-                elif record.mark == WITHDRAWN_PHRASE:
-                    withdrawn.phrases.append((record.digest, period))
-            if origin not in ("", project):
-                selected = withdrawal_records.select_for_project(records, origin, renames)
+            for name in {project, origin or project}:
+                selected = withdrawal_records.select_for_project(records, name, renames)
                 withdrawn.phrases += [(one.digest, period) for one, period in selected if one.mark == WITHDRAWN_PHRASE]
         names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}
         if any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in databases):
@@ -121,6 +127,27 @@ def _read(settings: Settings, path: Path) -> Iterator[Tx | None]:
         raise translate(error, str(path)) from error
 
 
+def _find_rename(databases: list[Tx], session_id: str, renames: list[ProjectRename]) -> float:
+    """Return the Unix time at which a session's project got its name, or 0. A deleted one may have had it before."""
+    labels = {"thread": turns.name_thread(session_id), "key": kept_sessions.make_session_key(session_id)}
+    for rename, tx, column in product(reversed(renames), databases, labels):
+        bindings = {"old": rename.old, "new": rename.new, "value": labels[column]}
+        if query_value(tx, _WAS_SAVED_IN.format(column=column), bindings):
+            return times.to_micros(rename.at) / 1e6
+    return 0
+
+
+def _add_sessions(withdrawn: Withdrawn, records: list[Record], session_ids: Sequence[str]) -> None:
+    hashed_ids = [ids.uuid8(session_id) for session_id in session_ids]
+    for record in records:
+        if record.mark != WITHDRAWN_SESSION or record.id not in hashed_ids:
+            continue
+        if record.id == hashed_ids[0]:
+            withdrawn.periods.append(record.period)
+        else:
+            withdrawn.inherited_periods.append(record.period)
+
+
 def _add_keyed_lines(
     withdrawn: Withdrawn,
     settings: Settings,
@@ -133,7 +160,14 @@ def _add_keyed_lines(
     from cortex.ledger.node_key import NodeKey  # these are slow to import, and many memories have forgotten nothing
     from cortex.memory.erasure import forgotten_lines
 
-    lines = forgotten_lines.read_unrecorded(databases, NodeKey(settings.node_key_path), names, began)
+    undated_until = unkept.date_hashes(settings, lambda: any(map(forgotten_lines.list_undated, databases)))
+    hashes: list[tuple[float, bytes]] = []
+    for tx in databases:
+        erased_at = forgotten_lines.list_unrecorded(tx, names, began)
+        if undated_until and began <= undated_until:
+            erased_at |= dict.fromkeys(forgotten_lines.list_undated(tx), undated_until)
+        hashes += forgotten_lines.read_hashes(tx, databases[-1], erased_at)
+    lines = forgotten_lines.index_hashes(NodeKey(settings.node_key_path), hashes)
     if lines.hashes:
         withdrawn.hashed.append(lines)
     for key in map(kept_sessions.make_session_key, session_ids):

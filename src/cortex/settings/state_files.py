@@ -313,7 +313,8 @@ STATE_FILES: tuple[StateFile, ...] = (
     StateFile(
         "unkept turns",
         ("<home>/hooks/unkept",),
-        "An empty file for each past pause, time without keeping, and session with `--no-keep`.",
+        "An empty file for each past pause, time without keeping and session with `--no-keep`, and for the time up to"
+        " which the hashes of forgotten text apply if their fact is unknown.",
         "Those turns are kept if their transcript is read again.",
     ),
     StateFile(

@@ -5,13 +5,13 @@ A transcript shows none of them, and may be read again later. So each leaves an 
 
 import os
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
 from cortex.base import ids
-from cortex.settings.settings import PAUSE_FILE
+from cortex.settings.settings import PAUSE_FILE, Settings
 
 # The start and end of a time, in Unix seconds.
 type Period = tuple[float, float]
@@ -21,6 +21,7 @@ type Subject = tuple[Literal["session", "project"], str]
 _PAUSE = "pause"
 _STOP = "stop"
 _START = "start"
+_HASHES = "hashes"
 
 
 def record_pause(home: Path, began: float) -> None:
@@ -40,6 +41,23 @@ def list_pauses(home: Path) -> list[Period]:
 def list_erasures(home: Path, subjects: Iterable[Subject]) -> list[Period]:
     """List what release 0.4.0 recorded as forgotten. Raises OSError."""
     return _list_periods(home, set(map(_name_subject, subjects)))
+
+
+def date_hashes(settings: Settings, has_undated: Callable[[], bool]) -> float:
+    """Return the Unix time at which a memory's hashes without a time of erasure were first seen, or 0 for none."""
+    name = f"{_HASHES}-{ids.uuid8(ascii((str(settings.private_db), settings.url)))}"
+    if periods := _list_periods(settings.home, {name}):
+        return max(ended for _, ended in periods)
+    until = time.time() if has_undated() else 0
+    with suppress(OSError):  # the next reading then takes its own time, which masks more
+        _touch(settings.home, f"{name} 0 {until}")
+    return until
+
+
+def reset_hash_dates(home: Path) -> None:
+    """Have the next reading date the hashes again, because a restore may have dropped their facts. Raises OSError."""
+    for path in _locate_folder(home).glob(f"{_HASHES}-*"):
+        path.unlink(missing_ok=True)
 
 
 def record_keeping(home: Path, client: str, project: str | None, *, keeps: bool) -> None:

@@ -17,9 +17,8 @@ A chat message with the caller's id leaves one hash of its project, thread, id a
 """
 
 import re
-import time
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
@@ -74,10 +73,17 @@ _BY_PHRASE = "revision_fts CROSS JOIN revision AS r ON r.id = revision_fts.rowid
 _NOT_ASCII = (
     f"revision AS r WHERE r.project_id = :wanted AND {IS_NO_TURN} AND octet_length(r.content) > length(r.content)"
 )
-_UNRECORDED = (
-    "SELECT m.mark, m.fact_id, p.name, f.erased_at FROM forgotten_part AS m LEFT JOIN fact AS f ON f.id = m.fact_id"
-    " LEFT JOIN project AS p ON p.id = f.project_id WHERE instr(m.mark, ?) <> 1"
-    " AND m.fact_id NOT IN (SELECT fact_id FROM forgotten_part WHERE mark = ?) AND (f.id IS NULL OR f.erased_at >= ?)"
+_ERASED_SINCE = (
+    "SELECT f.id, f.erased_at FROM project AS p CROSS JOIN fact AS f ON f.project_id = p.id"
+    " WHERE p.name = ? AND f.erased_at >= ?"
+    " AND NOT EXISTS (SELECT 1 FROM forgotten_part WHERE mark = ? AND fact_id = f.id)"
+)
+_UNDATED = (
+    "SELECT fact_id FROM forgotten_part WHERE instr(mark, ?) <> 1"
+    " EXCEPT SELECT fact_id FROM forgotten_part WHERE mark = ? EXCEPT SELECT id FROM fact"
+)
+_HASHES_OF = (
+    "SELECT mark, fact_id FROM forgotten_part WHERE fact_id IN (SELECT value FROM json_each(?)) AND instr(mark, ?) <> 1"
 )
 # A fact that a restore dropped has no project, so its hashes apply to every project.
 _OWNER = (
@@ -176,27 +182,38 @@ def store_hashes(tx: Tx, secret: bytes, fact_id: str, parts: Iterable[FilePart])
     tx.executemany(_INSERT, [(keyed_hash, fact_id) for keyed_hash in (*hashes, ONLY_IMPORTS)])
 
 
-def read_unrecorded(
-    databases: Sequence[Tx], key: NodeKey, names: set[str], began: float, fact_ids: Collection[str] = ()
-) -> KeyedLines:
-    """Read the hashes of the facts that were forgotten without a withdrawal record, of all or of `fact_ids`.
+def list_unrecorded(tx: Tx, names: Iterable[str], began: float) -> dict[str, float]:
+    """Return the facts of some projects that were erased without a withdrawal record since a Unix time, and when.
 
     Release 0.4.0 wrote no records. Nor can a shared fact get one if it is forgotten elsewhere, since its text is gone.
     """
-    hashes: dict[bytes, float] = {}
-    for tx in databases:
-        owners = defaultdict(list)
-        rows: Any = tx.execute(_UNRECORDED, (_MESSAGE, ONLY_IMPORTS, times.from_micros(int(began * 1e6))))
-        for keyed_hash, fact_id, project, erased_at in rows:
-            if (project is None or project in names or project == USER) and (fact_id in fact_ids or not fact_ids):
-                owners[fact_id, erased_at].append(keyed_hash)
-        for (fact_id, erased_at), own in owners.items():
-            shared_id = histories.find_shared_id(tx, fact_id)
-            if shared_id is None or is_forgotten(databases[-1], shared_id):
-                # A client has no record of its server's erasures, other than their hashes.
-                until = times.to_micros(erased_at) / 1e6 if erased_at else time.time()
-                hashes |= {keyed_hash: max(until, hashes.get(keyed_hash, 0)) for keyed_hash in own}
-    return KeyedLines(file_parts.derive_secret(key) or b"", hashes)
+    since = times.from_micros(int(began * 1e6))
+    rows: Any = tx.executemany(_ERASED_SINCE, [(name, since, ONLY_IMPORTS) for name in {*names, USER}])
+    return {fact_id: times.to_micros(erased_at) / 1e6 for fact_id, erased_at in rows}
+
+
+def list_undated(tx: Tx) -> list[str]:
+    """Return the unrecorded facts of which only the hashes are here: a server's, and those that a restore dropped."""
+    return [str(fact_id) for (fact_id,) in tx.execute(_UNDATED, (_MESSAGE, ONLY_IMPORTS))]
+
+
+def read_hashes(tx: Tx, shared: Tx, erased_at: dict[str, float]) -> Iterator[tuple[float, bytes]]:
+    """Yield the hashes of these facts with their times, unless a fact lives on in the `shared` database."""
+    if not erased_at:  # the table has no index by fact
+        return
+    hashes = defaultdict(list)
+    rows: Any = tx.execute(_HASHES_OF, (msgspec.json.encode(list(erased_at)).decode(), _MESSAGE))
+    for keyed_hash, fact_id in rows:
+        hashes[fact_id].append(keyed_hash)
+    for fact_id, own in hashes.items():
+        shared_id = histories.find_shared_id(tx, fact_id)
+        if shared_id is None or is_forgotten(shared, shared_id):
+            yield from ((erased_at[fact_id], keyed_hash) for keyed_hash in own)
+
+
+def index_hashes(key: NodeKey, hashes: Iterable[tuple[float, bytes]]) -> KeyedLines:
+    """Index hashes with the latest time of each."""
+    return KeyedLines(file_parts.derive_secret(key) or b"", {keyed_hash: at for at, keyed_hash in sorted(hashes)})
 
 
 def list_phrases(part: FilePart) -> list[Words]:

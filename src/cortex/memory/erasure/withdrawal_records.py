@@ -15,6 +15,7 @@ from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import (
+    CLOCK_AHEAD,
     ENTRY_KIND,
     SETTLED,
     SHARE_FORGOTTEN,
@@ -39,6 +40,11 @@ _CLOCK_SLACK_SECONDS = 86_400
 _POSITION = "(m.log << 40 | m.idx)"
 _IS_RECORD = f"(m.subject > '{WITHDRAWN_SESSION}' AND m.subject < '{WITHDRAWN_TURN}.' AND m.kind = '{ENTRY_KIND}')"
 _NEEDS_SETTLING = f"({_IS_RECORD} OR ({is_of_kind_sql(SHARE_FORGOTTEN)}))"
+_RECORDS = (
+    "SELECT subject, project, digest,"
+    f" EXISTS (SELECT 1 FROM transactions WHERE subject = '{CLOCK_AHEAD}' || substr(m.subject, 9))"
+    " FROM transactions AS m WHERE"
+)
 
 
 class Period(NamedTuple):
@@ -57,6 +63,8 @@ class Record(Struct, frozen=True):
     subject: str
     project: str
     digest: bytes
+    # True if it has a CLOCK_AHEAD mark.
+    was_ahead: bool = False
 
     @property
     def mark(self) -> str:
@@ -77,8 +85,10 @@ class Record(Struct, frozen=True):
         until = int(packed[:14], 16) / 1e6
         before_jump = int(packed[14:], 16) / 100
         # A record from the future was made under a wrong clock, and must not cover the turns since.
-        is_future = until > time.time() + _CLOCK_SLACK_SECONDS
-        return Period(until, before_jump if is_future and before_jump else math.inf)
+        is_wrong = self.was_ahead or until > time.time() + _CLOCK_SLACK_SECONDS
+        if is_wrong and before_jump:
+            return Period(until, before_jump)
+        return Period(until)
 
     def has_time(self, stored: str) -> bool:
         """Check whether a message's time is within this turn."""
@@ -122,16 +132,22 @@ def is_recorded(tx: Tx, mark: str, own_id: str) -> bool:
 
 def list_timed(tx: Tx, began: float) -> list[Record]:
     """List the sessions, projects and phrases that were withdrawn at or after a Unix time."""
-    query = "SELECT subject, project, digest FROM transactions WHERE subject >= ? AND subject < ?"
+    query = f"{_RECORDS} m.subject >= ? AND m.subject < ?"
     bounds = [(ids.add_dashes(f"{mark}{max(0, int(began * 1e6) - 1):014x}{0:010x}"), f"{mark}.") for mark in TIMED]
     rows: Any = tx.executemany(query, bounds)
     return [Record(*row) for row in rows]
 
 
+def plan_clock_marks(tx: Tx) -> list[Record]:
+    """Return the missing marks for the records from the future. Once their day has come, nothing else shows it."""
+    future = list_timed(tx, time.time() + _CLOCK_SLACK_SECONDS)
+    subjects = {CLOCK_AHEAD + record.subject[8:] for record in future if not record.was_ahead}
+    return [Record(subject, USER, (1).to_bytes(32)) for subject in sorted(subjects)]
+
+
 def list_records(tx: Tx, after: int = 0) -> list[Record]:
     """List the records after a position. The mark that a share was forgotten withdraws that fact's hashed lines."""
-    query = f"SELECT subject, project, digest FROM transactions AS m WHERE {_NEEDS_SETTLING} AND {_POSITION} > ?"
-    rows: Any = tx.execute(query, (after,))
+    rows: Any = tx.execute(f"{_RECORDS} {_NEEDS_SETTLING} AND {_POSITION} > ?", (after,))
     return [Record(*row) for row in rows]
 
 
@@ -160,25 +176,23 @@ def list_renames(databases: Iterable[Tx], settings: Settings) -> list[ProjectRen
     """List the renames that this machine knows. One that moved no private fact is only in the shared ledger."""
     renames = [rename for tx in databases for rename in project_aliases.read_renames(tx, settings)]
     aliases = project_aliases.load_server_aliases(settings) if settings.url else {}
-    return renames + [ProjectRename(old, new, times.now(), is_alias=True) for old, new in aliases.items()]
+    unknown = times.from_micros(0)
+    return renames + [ProjectRename(old, new, unknown, is_alias=True) for old, new in aliases.items()]
 
 
 def select_for_project(
     records: Iterable[Record], project: str, renames: Sequence[ProjectRename]
 ) -> Iterator[tuple[Record, Period]]:
-    """Yield the records that concern a project's turns. A former name may have been given to a new project since."""
-    related = [
-        (rename, math.inf if rename.is_alias else times.to_micros(rename.at) / 1e6)
-        for rename in renames
-        if project in (rename.old, rename.new)
-    ]
+    """Yield the records that concern a project's turns. A name may have belonged to another project before or since."""
+    related = [(rename, times.to_micros(rename.at) / 1e6) for rename in renames if project in (rename.old, rename.new)]
     for record in records:
         period = record.period
         if record.project == project or (record.project == USER and record.mark == WITHDRAWN_PHRASE):
             yield record, period
             continue
         for rename, at in related:
-            if record.project == rename.new:
-                yield record, period._replace(until=min(period.until, at))
-            elif record.project == rename.old and period.until <= at:
+            old_name_until = math.inf if rename.is_alias else at
+            if record.project == rename.new and period.until >= at:
+                yield record, period._replace(until=min(period.until, old_name_until))
+            elif record.project == rename.old and period.until <= old_name_until:
                 yield record, period

@@ -254,7 +254,7 @@ class RecordReader:
         """Keep a session's summary from quoting the lessons that a briefing leaves out."""
         if not kept_sessions.is_saved_session(fact.type, fact.key):
             return fact
-        lessons = self.current.load(lesson.id for lesson in captured.list_session_lessons(self._private, fact))
+        lessons = self.current.load(captured.list_session_lessons(self._private, fact))
         hidden = [lesson.content for lesson in lessons if self.find_shown(lesson) is not lesson]
         if not hidden:
             return fact

@@ -5,7 +5,7 @@ An id is derived from the captured text. A forgotten fact keeps its id, so its t
 
 import itertools
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import Any
 
 from msgspec import Struct
 
@@ -13,7 +13,6 @@ from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
-from cortex.memory.sessions import turns
 from cortex.memory.sessions.kept_sessions import KEY_PREFIX
 from cortex.memory.state_records import Table
 from cortex.memory.statements.identity import are_identical, identify_statement
@@ -38,27 +37,14 @@ IS_CANDIDATE = (
     " AND unixepoch(r.valid_until) - unixepoch(r.valid_from) <= 1)"
 )
 
-# A condition for a scan of all revisions. It reads the types from an index, and so never touches the long row of a turn
-# or an imported message.
-SKIPS_TURNS = f"r.id IN (SELECT id FROM revision WHERE type NOT IN ('{turns.TYPE}', 'episode'))"
-
 _PROJECT = "SELECT p.name FROM fact AS f JOIN project AS p ON p.id = f.project_id WHERE f.id = ?"
 _CURRENT_TEXT = (
     "SELECT content FROM revision WHERE fact_id = ? AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
 )
 _LESSONS = (
-    f"SELECT r.fact_id, p.name, r.meta ->> '$.{SESSION_KEY}' AS session, r.content FROM revision AS r"
-    " JOIN project AS p ON p.id = r.project_id WHERE r.number = 1 AND typeof(session) = 'text'"
+    "SELECT r.fact_id FROM revision AS r JOIN project AS p ON p.id = r.project_id"
+    f" WHERE r.number = 1 AND p.name = ? AND r.meta ->> '$.{SESSION_KEY}' = ?"
 )
-
-
-class CapturedLesson(NamedTuple):
-    """A lesson as it was captured, and the fact key of the episode that may quote it."""
-
-    id: str
-    project: str
-    session_key: str
-    text: str
 
 
 class SharedLesson(Struct, frozen=True):
@@ -72,21 +58,9 @@ class SharedLesson(Struct, frozen=True):
 _SHARED_LESSONS: Table[str, SharedLesson] = Table("shared_lesson", ("private_id",), SharedLesson)
 
 
-def list_session_lessons(tx: Tx, episode: Fact) -> list[CapturedLesson]:
-    """Return the lessons that were captured from an episode's session."""
-    sql = f"{_LESSONS} AND p.name = ? AND session = ?"
-    rows: Any = tx.execute(sql, (episode.project, episode.key))
-    return [CapturedLesson(*row) for row in rows]
-
-
-def list_captures(tx: Tx, session_key: str) -> list[str]:
-    """Return the ids of the lessons, rules and candidates that a session has stated."""
-    rows: Any = tx.execute(
-        f"SELECT DISTINCT r.fact_id FROM revision AS r WHERE {SKIPS_TURNS} AND instr(r.meta, ?1)"
-        f" AND ?1 IN (r.meta ->> '$.{SESSION_KEY}', r.meta ->> '$.{STATED_IN_KEY}')",
-        (session_key,),
-    )
-    return [fact_id for (fact_id,) in rows]
+def list_session_lessons(tx: Tx, episode: Fact) -> list[str]:
+    """Return the ids of the lessons that were captured from an episode's session."""
+    return [str(fact_id) for (fact_id,) in tx.execute(_LESSONS, (episode.project, episode.key))]
 
 
 def is_from_session(tags: list[str], key: str | None) -> bool:

@@ -23,10 +23,19 @@ from cortex.memory.model import Fact
 from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.versions import histories
 
-_LEARNED = (
-    f"SELECT r.fact_id, r.valid_from FROM revision AS r WHERE {captured.SKIPS_TURNS} AND r.number = 1"
-    f""" AND instr(r.meta, '"{QUOTE_KEY}"')"""
+# The revisions after the row `:after`. The types come from an index, so the long row of a turn or an imported message
+# is never touched.
+_STATEMENTS = (
+    "revision AS r WHERE r.id IN"
+    f" (SELECT id FROM revision WHERE +id > :after AND type NOT IN ('{turns.TYPE}', 'episode'))"
 )
+_IS_LEARNED = f"""r.number = 1 AND instr(r.meta, '"{QUOTE_KEY}"')"""
+_IS_CAPTURED = (
+    f"instr(r.meta, :key) AND :key IN (r.meta ->> '$.{captured.SESSION_KEY}', r.meta ->> '$.{captured.STATED_IN_KEY}')"
+)
+_CANDIDATES = f"SELECT r.fact_id, r.valid_from, {_IS_CAPTURED} FROM {_STATEMENTS} AND ({_IS_LEARNED} OR {_IS_CAPTURED})"
+# A hook may record a rule this long before the client dates its session.
+_EARLY_SECONDS = 60
 _REPEATS = "SELECT ts, digest FROM transactions WHERE subject = ? ORDER BY ts DESC"
 
 
@@ -103,9 +112,11 @@ def find_message_links(tx: Tx, session_id: str) -> list[TurnLink]:
 def list_unlinked(tx: Tx) -> list[str]:
     """Return the learned facts of an earlier release whose session is unknown."""
     rows: Any = tx.execute(
-        f"{_LEARNED} AND r.valid_from NOT IN (SELECT valid_from FROM revision WHERE type = '{turns.TYPE}')"
+        f"SELECT r.fact_id FROM {_STATEMENTS} AND {_IS_LEARNED}"
+        f" AND r.valid_from NOT IN (SELECT valid_from FROM revision WHERE type = '{turns.TYPE}')",
+        {"after": 0},
     ).fetchall()
-    return [fact_id for fact_id, _ in rows if not list_sources(tx, fact_id)]
+    return [fact_id for (fact_id,) in rows if not list_sources(tx, fact_id)]
 
 
 def find_kept_links(tx: Tx, thread: Sequence[Fact]) -> list[TurnLink]:
@@ -127,16 +138,20 @@ def find_links(
     sources: Sequence[SourceTurn],
     lesson_ids: Sequence[str] = (),
     *,
+    began: str = "",
     lacks_rewound: bool = False,
 ) -> list[TurnLink]:
     """Return the missing links to a session's turns. `lesson_ids` may have been stored by another session first.
 
+    The facts that were recorded before the session `began` are not searched.
     With `lacks_rewound`, the client deletes rewound turns. A rule whose turn is gone then gets a stand-in for it.
     """
     key = kept_sessions.make_session_key(session_id)
     matcher = _Matcher(sources, lacks_rewound=lacks_rewound)
+    rows: Any = tx.execute(_CANDIDATES, {"key": key, "after": _find_row_before(tx, began)}).fetchall()
+    captures = [fact_id for fact_id, _, is_captured in rows if is_captured]
     links = []
-    for fact_id in dict.fromkeys([*captured.list_captures(tx, key), *lesson_ids]):
+    for fact_id in dict.fromkeys([*captures, *lesson_ids]):
         history = lookup.read_history(tx, fact_id)
         if not history:
             continue
@@ -149,9 +164,18 @@ def find_links(
         links += [TurnLink(fact_id, turn_id, session_id, at) for turn_id, at in matches]
     # A learned fact is dated exactly as its turn.
     by_time = {turn.at: turn.id for turn in sources}
-    rows: Any = tx.execute(_LEARNED).fetchall()
-    links += [TurnLink(fact_id, by_time[at], session_id, at) for fact_id, at in rows if at in by_time]
+    for fact_id, at, is_captured in rows:
+        if at in by_time and not is_captured:
+            links.append(TurnLink(fact_id, by_time[at], session_id, at))
     return [link for link in links if not _exists(tx, link)]
+
+
+def _find_row_before(tx: Tx, began: str) -> int:
+    """Return the last revision from before a session, or 0. After the clock was set back, the order says nothing."""
+    if not began or began > times.now():
+        return 0
+    query = "SELECT id FROM revision WHERE recorded_at < ? ORDER BY id DESC LIMIT 1"
+    return int(tx.execute(query, (times.add_seconds(began, seconds=-_EARLY_SECONDS),)).get or 0)
 
 
 def write_links(tx: Tx, log: LogAppender, links: Iterable[TurnLink]) -> None:

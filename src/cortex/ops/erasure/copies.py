@@ -122,7 +122,9 @@ class Coverage:
         for record in self._records[SHARE_FORGOTTEN]:
             fact_ids[str(query_value(tx, lookup.PROJECT_OF_FACT, (record.id,)))].add(record.id)
         for project, own_ids in fact_ids.items():
-            lines = forgotten_lines.read_unrecorded([tx], private.ctx.node_key, {project}, 0, own_ids)
+            erased = forgotten_lines.list_unrecorded(tx, [project], 0)
+            hashes = forgotten_lines.read_hashes(tx, tx, {one: erased[one] for one in own_ids & erased.keys()})
+            lines = forgotten_lines.index_hashes(private.ctx.node_key, hashes)
             if lines.hashes:
                 self._shared_lines[project] = lines.find
                 self._hint = None

@@ -1,11 +1,10 @@
 """Records what an erasure takes back from agent sessions, and erases whatever the records cover."""
 
 import asyncio
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import batched
-from typing import ClassVar
 
 from msgspec import Struct, json, structs
 
@@ -13,7 +12,6 @@ from cortex.base import ids, times
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Unavailable
-from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import WITHDRAWN_PHRASE, WITHDRAWN_PROJECT, WITHDRAWN_SESSION, WITHDRAWN_TURN
 from cortex.memory.erasure import forgotten_phrases, withdrawal_records
@@ -32,7 +30,6 @@ from cortex.memory.sessions.turns import TurnText
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.versions import histories
 from cortex.ops import kept_turns
-from cortex.ops.context import Context
 from cortex.ops.erasure import save_queue, scrub
 from cortex.ops.erasure.copies import Coverage, Hint
 from cortex.ops.erasure.plan import Erasure
@@ -41,29 +38,15 @@ from cortex.ops.erasure.stores import LocalStore, Part, Store, Stores, read_revi
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import StoreFact
-from cortex.ops.journal import Command
-from cortex.ops.operation import Order
+from cortex.ops.private import capturing
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-_BATCH_RECORDS = 1_000
+_BATCH_TURNS = 1_000
 _TURN_TIMES = (
     "SELECT max(r.valid_from) FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
     f" AND r.type = '{turns.TYPE}' GROUP BY r.thread"
 )
-
-
-class WithdrawalsRecorded(Command[None], frozen=True, kw_only=True, tag="withdrawals_recorded"):
-    """The command that writes withdrawal records, and the links that a turn must have before it is erased."""
-
-    order: ClassVar[Order] = "local"
-
-    records: tuple[Record, ...] = ()
-    links: tuple[TurnLink, ...] = ()
-
-    def apply(self, tx: Tx, log: LogAppender) -> None:
-        turn_links.write_links(tx, log, self.links)
-        withdrawal_records.write_records(tx, log, self.records)
 
 
 class _Planned(Struct):
@@ -116,18 +99,13 @@ async def record(erasure: Erasure) -> None:
         except CortexError as error:  # The database is lost, or this machine has no writable folder.
             erasure.outcome.errors["withdrawals"] = error
     if planned.records and stores.private is not None:
-        await _commit(stores.private.ctx, planned.records, planned.links)
+        for links in batched(planned.links, capturing.BATCH_MARKS):  # only a turn that is not erased yet has them
+            await capturing.link_turns(stores.private.ctx, links)
+        await capturing.record_withdrawals(stores.private.ctx, planned.records)
         erasure.recorded += planned.records
     while erasure.rebuilt:
         _queue_rebuild(stores.settings, erasure.rebuilt.pop())
     erasure.recorded_parts = [*erasure.parts, *erasure.done]
-
-
-async def _commit(ctx: Context, records: Sequence[Record], links: Sequence[TurnLink] = ()) -> None:
-    for some_links in batched(links, _BATCH_RECORDS):
-        await ctx.journal.commit(WithdrawalsRecorded(actor=ctx.caller.actor, at=ctx.now(), links=some_links))
-    for batch in batched(records, _BATCH_RECORDS):
-        await ctx.journal.commit(WithdrawalsRecorded(actor=ctx.caller.actor, at=ctx.now(), records=batch))
 
 
 def _list_statements(erasure: Erasure) -> Iterator[tuple[Part, ForgottenText]]:
@@ -289,7 +267,7 @@ async def settle_erasure(erasure: Erasure) -> None:
         error.hint = "the next `cortex forget` of any fact tries again"
         raise
     if position > settled:
-        await _commit(private, [withdrawal_records.make_settled(position)])
+        await capturing.record_withdrawals(private, [withdrawal_records.make_settled(position)])
     _note_rebuilds(erasure)
     await _explain_copies(erasure)
 
@@ -335,7 +313,7 @@ async def _mask_facts(erasure: Erasure, store: LocalStore, holders: list[Fact], 
             changes.append(kept_turns.replace_turn(ctx, fact, text, hides_text=True))
     if old_ids := [str(change.old_id) for change in changes]:
         store.samples += await scrub.take_samples(ctx, old_ids)
-        for batch in batched(changes, _BATCH_RECORDS):
+        for batch in batched(changes, _BATCH_TURNS):
             await kept_turns.commit_changes(ctx, batch)
         store.erased += old_ids
         store.is_changed = True
