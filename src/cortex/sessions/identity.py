@@ -1,17 +1,11 @@
 """The identity of a turn, which is the same in every copy of its transcript."""
 
-from contextlib import closing
-
-import apsw
-
 from cortex.base import ids, times
-from cortex.db.connect import connect_reader
-from cortex.db.sqlite_errors import translate
 from cortex.errors import Invalid
 from cortex.importers import private_text
-from cortex.memory.projects import private_record
 from cortex.memory.sessions import captured
 from cortex.sessions.transcripts.model import ParsedSession, Prompt
+from cortex.sessions.withdrawn import read_database
 from cortex.settings import Settings
 
 _SUMMARY = "This session is being continued from a previous conversation"
@@ -28,15 +22,14 @@ def adopt_stored_keys(settings: Settings, session: ParsedSession) -> None:
     Cortex 0.4.0 took a copy for a new turn, and erased the original.
     """
     prompts = [turn.prompt for turn in session.turns if turn.prompt and turn.prompt.copy_keys]
-    if not (prompts and private_record.has_content(settings.private_db)):
+    if not prompts:
         return
-    try:
-        with closing(connect_reader(settings.private_db, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
-            for prompt in prompts:
-                used = (key for key in reversed(prompt.copy_keys) if captured.is_used(tx, _identify_key(key)))
-                prompt.key = next(used, prompt.key)
-    except apsw.Error as error:
-        raise translate(error, str(settings.private_db)) from error
+    with read_database(settings, settings.private_db) as tx:
+        if tx is None:
+            return
+        for prompt in prompts:
+            used = (key for key in reversed(prompt.copy_keys) if captured.is_used(tx, _identify_key(key)))
+            prompt.key = next(used, prompt.key)
 
 
 def _identify_key(key: str) -> str:

@@ -18,10 +18,9 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.sessions import conversations, turns
 from cortex.memory.sessions.turns import TurnText
-from cortex.ops import kept_turns
+from cortex.ops import kept_turns, session_marks
 from cortex.ops.context import Context
 from cortex.ops.kept_turns import TurnChange
-from cortex.ops.private import capturing
 from cortex.sessions import rewinds, spoken, trusted_clock, withdrawn
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.rewinds import SessionOutline
@@ -42,7 +41,7 @@ async def keep_session(ctx: Context, settings: Settings, session: OpenedSession,
         await _scrub(ctx)
     await follow_rewinds(ctx, rewinds.outline_session(session, client))
     if withdrawn.has_changed(settings, session.withdrawn):  # the user forgot something while the session was read
-        await _settle(ctx, session.withdrawn.position)
+        await settle(ctx, session.withdrawn.position)
     return added
 
 
@@ -50,13 +49,13 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
     """Link a session's facts to their turns. Hide what is rewound, and show again what no longer is."""
     plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
     links, changes = await ctx.database.read(plan)
-    await capturing.link_turns(ctx, links, changes)
-    await capturing.record_withdrawals(ctx, await ctx.database.read(withdrawal_records.plan_clock_marks))
+    await session_marks.link_turns(ctx, links, changes)
+    await session_marks.record_withdrawals(ctx, await ctx.database.read(withdrawal_records.plan_clock_marks))
     if await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
-        await _settle(ctx, 0)
+        await settle(ctx, 0)
 
 
-async def _settle(ctx: Context, after: int) -> None:
+async def settle(ctx: Context, after: int) -> None:
     from cortex.ops.erasure import received  # few saves erase anything
 
     await received.settle(ctx, after=after)

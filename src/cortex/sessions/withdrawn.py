@@ -81,42 +81,43 @@ def load_withdrawn(
     """
     private_record.refuse_loss(settings)
     withdrawn = Withdrawn()
+    session_id = next(iter(session_ids), "")
     with ExitStack() as stack:
-        private = stack.enter_context(_read(settings, settings.private_db))
-        shared = stack.enter_context(_read(settings, settings.db)) if settings.url is None else None
+        private = stack.enter_context(read_database(settings, settings.private_db))
+        shared = stack.enter_context(read_database(settings, settings.db)) if settings.url is None else None
         databases = [tx for tx in (private, shared) if tx is not None]
         renames = withdrawal_records.list_renames(databases, settings)
-        session_id = next(iter(session_ids), "")
         renamed_at = _find_rename(databases, session_id, [rename for rename in renames if rename.new == project])
+        names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}
+        records = list(_read_earlier_deletions(settings, names))
         if private is not None:
             withdrawn.position = withdrawal_records.read_position(private)
             withdrawn.turn_ids = {turn_id for turn_id in turn_ids if kept_turns.is_forgotten(private, turn_id)}
             episode_id = ids.uuid8(kept_sessions.make_session_key(session_id))
             withdrawn.lacks_episode = withdrawal_records.is_recorded(private, WITHDRAWN_EPISODE, episode_id)
-            records = withdrawal_records.list_timed(private, began)
-            _add_sessions(withdrawn, records, session_ids)
-            for record, period in withdrawal_records.select_for_project(records, project, renames):
-                is_of_predecessor = record.project == project and period.until < renamed_at
-                if record.mark == WITHDRAWN_PROJECT and not is_of_predecessor:
-                    withdrawn.periods.append(period)
-            for name in {project, origin or project}:
-                selected = withdrawal_records.select_for_project(records, name, renames)
-                withdrawn.phrases += [(one.digest, period) for one, period in selected if one.mark == WITHDRAWN_PHRASE]
-        names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}
+            records += withdrawal_records.list_timed(private, began)
         if any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in databases):
             _add_keyed_lines(withdrawn, settings, databases, session_ids, names, began)
-        _add_earlier_files(withdrawn, settings, session_ids, names)
+    _add_sessions(withdrawn, records, session_ids)
+    _add_earlier_files(withdrawn, settings, session_ids)
+    for record, period in withdrawal_records.select_for_project(records, WITHDRAWN_PROJECT, project, renames):
+        if record.project != project or period.until >= renamed_at:
+            withdrawn.periods.append(period)
+    for name in {project, origin or project}:
+        for record, period in withdrawal_records.select_for_project(records, WITHDRAWN_PHRASE, name, renames):
+            withdrawn.phrases.append((record.digest, period))
     return withdrawn
 
 
 def has_changed(settings: Settings, withdrawn: Withdrawn) -> bool:
     """Check whether the user has forgotten anything since these were read. Raises a CortexError."""
-    with _read(settings, settings.private_db) as tx:
+    with read_database(settings, settings.private_db) as tx:
         return tx is not None and withdrawal_records.read_position(tx) != withdrawn.position
 
 
 @contextmanager
-def _read(settings: Settings, path: Path) -> Iterator[Tx | None]:
+def read_database(settings: Settings, path: Path) -> Iterator[Tx | None]:
+    """Open a database for reading, if it exists. Raises a CortexError."""
     if not private_record.has_content(path):
         yield None
         return
@@ -177,10 +178,16 @@ def _add_keyed_lines(
                 withdrawn.periods.append(Period(until))
 
 
-def _add_earlier_files(withdrawn: Withdrawn, settings: Settings, session_ids: Sequence[str], names: set[str]) -> None:
-    """Add what release 0.4.0 recorded in the hooks' files."""
-    subjects: list[unkept.Subject] = [("project", name) for name in names]
-    subjects += [("session", session_id) for session_id in session_ids]
+def _read_earlier_deletions(settings: Settings, names: set[str]) -> Iterator[Record]:
+    """Yield a record for each time that release 0.4.0 emptied one of these projects."""
+    for name in names:
+        for _, ended in unkept.list_erasures(settings.home, [("project", name)]):
+            yield from withdrawal_records.make_timed([(WITHDRAWN_PROJECT, name, b"")], [ended])
+
+
+def _add_earlier_files(withdrawn: Withdrawn, settings: Settings, session_ids: Sequence[str]) -> None:
+    """Add what release 0.4.0 recorded about these sessions in the hooks' files."""
+    subjects: list[unkept.Subject] = [("session", session_id) for session_id in session_ids]
     withdrawn.periods += [Period(ended) for _, ended in unkept.list_erasures(settings.home, subjects)]
     for entry in recent_sessions.read_sessions(settings.home):
         if entry.session in session_ids and entry.forgotten:

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Literal
 
 from cortex.base import ids
-from cortex.settings.settings import PAUSE_FILE, Settings
+from cortex.settings.settings import PAUSE_FILE
+from cortex.settings.table import Settings
 
 # The start and end of a time, in Unix seconds.
 type Period = tuple[float, float]

@@ -200,11 +200,9 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
 
 async def _settle(config: Settings, session: QueuedSession, transcript: OpenedSession) -> None:
     """Apply a `forget` that ran during the save, and so may have missed what the save stored."""
-    from cortex.ops.erasure import received  # few saves erase anything
-
     open_app = open_routed_app if config.url is None else open_private_app
     with closing(open_app(config, face="cli", cwd=config.home)) as app:
-        await received.settle(app.context, after=transcript.withdrawn.position)
+        await keeping.settle(app.context, after=transcript.withdrawn.position)
     if config.url is not None:  # its episode may be on the server
         save_queue.enqueue_again(config.home, structs.replace(session, is_rebuild=True))
 

@@ -20,6 +20,7 @@ from cortex.sessions.opening import Detail, OpenedSession, open_session
 from cortex.sessions.transcripts.files import UNRECOGNIZED
 from cortex.sessions.transcripts.lines import OMITTED
 from cortex.sessions.transcripts.model import (
+    REMOVED,
     AgentAnswer,
     ClientNotice,
     Prompt,
@@ -29,7 +30,7 @@ from cortex.sessions.transcripts.model import (
     WrittenFiles,
 )
 from cortex.sessions.transcripts.outcomes import extract_prose
-from cortex.sessions.transcripts.screen import PRIVATE_CHARS_MAX, REMOVED, SessionScreen
+from cortex.sessions.transcripts.screen import PRIVATE_CHARS_MAX, SessionScreen
 from cortex.sessions.transcripts.tool_calls import list_written_files
 from cortex.settings import Settings, off_switch
 from cortex.settings.settings import get_default_project

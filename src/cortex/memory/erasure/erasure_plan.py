@@ -14,7 +14,6 @@ from cortex.memory.facts import file_parts, lookup, text_lines
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
-from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.learned.messages import list_learned_ids, omit_kept
@@ -117,7 +116,7 @@ class ForgottenText:
     def find_repeats(self, tx: Tx, excluded: Collection[str]) -> Iterator[str]:
         """Yield the kept turns that have a line of the text, other than a stock phrase."""
         holders: dict[Words, set[str]] = defaultdict(set)
-        for fact_id, content in self.find_turns(tx, None, excluded).items():
+        for fact_id, content in self.find_turns(tx, excluded).items():
             words = text_lines.split_words(content)
             for line in set(self._find_lines(words)) or [words]:
                 holders[line].add(fact_id)
@@ -125,18 +124,18 @@ class ForgottenText:
             if len(line) > STOCK_WORDS_MAX or len(fact_ids) < _STOCK_TURNS_MIN:
                 yield from fact_ids
 
-    def find_turns(self, tx: Tx, names: tuple[str, ...] | None, excluded: Collection[str] = ()) -> dict[str, str]:
-        """Return the content of the kept turns that have the text, by id. Without `names`, all projects count."""
+    def find_turns(self, tx: Tx, excluded: Collection[str] = ()) -> dict[str, str]:
+        """Return the content of the kept turns that have the text, by id."""
         phrases = [f'"{" ".join(words)}"' for words in self._distinctive]
-        condition, bindings = build_system_filters(names).to_project_sql()
-        if 0 < len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
-            condition += " AND r.id IN (SELECT rowid FROM turn_fts(:query))"
-            bindings["query"] = full_text.match_phrases(phrases, None, full_text.TURNS)
-        rows: Any = tx.execute(
+        query = (
             "SELECT r.fact_id, r.content FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id"
-            f" WHERE r.type = '{turns.TYPE}' AND {condition}",
-            bindings,
+            f" WHERE r.type = '{turns.TYPE}'"
         )
+        bindings = {}
+        if 0 < len(phrases) <= _SEARCHED_PHRASES_MAX and all(map(str.isascii, phrases)):
+            query += " AND r.id IN (SELECT rowid FROM turn_fts(:query))"
+            bindings["query"] = full_text.match_phrases(phrases, None, full_text.TURNS)
+        rows: Any = tx.execute(query, bindings)
         skipped = set(excluded)
         return {fact_id: content for fact_id, content in rows if fact_id not in skipped and self.occurs_in(content)}
 

@@ -181,13 +181,15 @@ def list_renames(databases: Iterable[Tx], settings: Settings) -> list[ProjectRen
 
 
 def select_for_project(
-    records: Iterable[Record], project: str, renames: Sequence[ProjectRename]
+    records: Iterable[Record], mark: str, project: str, renames: Sequence[ProjectRename]
 ) -> Iterator[tuple[Record, Period]]:
-    """Yield the records that concern a project's turns. A name may have belonged to another project before or since."""
+    """Yield the records with a mark that concern a project's turns. A name may pass from one project to another."""
     related = [(rename, times.to_micros(rename.at) / 1e6) for rename in renames if project in (rename.old, rename.new)]
     for record in records:
+        if record.mark != mark:
+            continue
         period = record.period
-        if record.project == project or (record.project == USER and record.mark == WITHDRAWN_PHRASE):
+        if record.project == project or (record.project == USER and mark == WITHDRAWN_PHRASE):
             yield record, period
             continue
         for rename, at in related:

@@ -19,7 +19,7 @@ from cortex.ledger.mark_entries import (
 from cortex.memory.erasure import forgotten_lines, forgotten_phrases, withdrawal_records
 from cortex.memory.erasure.erasure_plan import ForgottenText
 from cortex.memory.erasure.forgotten_phrases import Finder, SaltedPhrases
-from cortex.memory.erasure.withdrawal_records import Record, hash_key
+from cortex.memory.erasure.withdrawal_records import Period, Record, hash_key
 from cortex.memory.facts import lookup
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MIN, PhraseFilter
 from cortex.memory.learned.messages import LEARNED_FROM
@@ -102,10 +102,15 @@ class Coverage:
         finders = self._list_finders(project)
         return forgotten_phrases.mask_text(text, began, finders) if finders else text
 
+    def clean(self, text: str, session_id: str, project: str, began: float) -> str:
+        """Return what remains of a text of a session's turn."""
+        if self.covers_session(session_id, project, began):
+            return ""
+        return self.mask(text, project, began)
+
     def covers_session(self, session_id: str, project: str, began: float) -> bool:
         """Check whether a session's turn at a Unix time is withdrawn with the session or its project."""
-        of_projects = withdrawal_records.select_for_project(self._records[WITHDRAWN_PROJECT], project, self._renames)
-        periods = [period for _, period in of_projects]
+        periods = [period for _, period in self._select(WITHDRAWN_PROJECT, project)]
         periods += [one.period for one in self._records[WITHDRAWN_SESSION] if one.id == ids.uuid8(session_id)]
         return any(period.covers(began) for period in periods)
 
@@ -116,6 +121,9 @@ class Coverage:
         is_cut = entry.title.endswith("…") and bool(self._list_finders(entry.project))
         is_masked = self.mask(entry.title, entry.project, 0) != entry.title
         return is_cut or is_masked or self.covers_session(entry.session, entry.project, entry.began_at)
+
+    def _select(self, mark: str, project: str) -> Iterator[tuple[Record, Period]]:
+        return withdrawal_records.select_for_project(self._records[mark], mark, project, self._renames)
 
     def _read_shares(self, tx: Tx, private: LocalStore) -> None:
         fact_ids = defaultdict(set)
@@ -132,8 +140,7 @@ class Coverage:
     def _build_finders(self, project: str) -> list[Finder]:
         names = {project, USER, *(rename.old for rename in self._renames if rename.new == project)}
         finders = [find for name, find in self._shared_lines.items() if name in names]
-        selected = withdrawal_records.select_for_project(self._records[WITHDRAWN_PHRASE], project, self._renames)
-        phrases = [(record.digest, period.covers) for record, period in selected]
+        phrases = [(record.digest, period.covers) for record, period in self._select(WITHDRAWN_PHRASE, project)]
         if phrases and self._hint is not None:
             finders.append(partial(forgotten_phrases.find_beginnings, sorted(self._hint.text.list_distinctive())))
         return [*finders, SaltedPhrases(phrases).find] if phrases else finders
@@ -199,7 +206,7 @@ class Coverage:
         if self._hint is None:
             yield from tx.execute(f"{_SAVED} AND r.type = '{turns.TYPE}'")
             return
-        found = self._hint.text.find_turns(tx, None) if self._hint.text.list_distinctive() else []
+        found = self._hint.text.find_turns(tx) if self._hint.text.list_distinctive() else []
         yield from tx.executemany(f"{_SAVED} AND r.fact_id = ?", [(fact_id,) for fact_id in found])
         yield from tx.execute(f"{_SAVED} AND r.type = '{turns.TYPE}' AND r.recorded_at >= ?", (self._hint.since,))
 

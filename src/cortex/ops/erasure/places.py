@@ -221,7 +221,8 @@ async def _clean_save_queue(erasure: Erasure) -> None:
         projects = part.projects
         if client is not None and isinstance(part, ServerPart):  # the hooks may still use a project's former name
             projects = projects | {client.caller.alias or client.caller.project}
-        left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, part.text, projects)
+        clean = partial(save_queue.remove_text, forgotten=part.text, projects=projects)
+        left = await asyncio.to_thread(save_queue.clean_entries, erasure.stores.settings, clean, part.text)
         erasure.outcome.files_left += [path for path in left if path not in erasure.outcome.files_left]
 
 

@@ -3,13 +3,11 @@
 import json
 import re
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
-from cortex.base import times
 from cortex.base.system import files
 from cortex.errors import Unavailable
 from cortex.memory.erasure.erasure_plan import ForgottenText
@@ -20,6 +18,9 @@ from cortex.settings import Settings, state_files
 from cortex.settings.project_detection import USER
 
 _JSON_ESCAPES = re.compile(r'(?:\\["\\/bfnrt]|\\u[0-9a-fA-F]{4})+')
+
+# It takes an entry and one of its texts. A rule without a text is deleted.
+type TextCleaner = Callable[[dict[str, Any], str], str]
 
 
 def list_entries(settings: Settings) -> list[Path]:
@@ -45,34 +46,14 @@ def queue_rebuild(settings: Settings, episode: Fact) -> None:
     files.replace_atomically(folder / f"{episode.id}.json", msgspec.json.encode(entry | fields))
 
 
-def clean_entries(settings: Settings, text: ForgottenText, projects: set[str]) -> list[Path]:
-    """Clean the queue, and return the files that may still have the text."""
+def clean_entries(settings: Settings, clean: TextCleaner, forgotten: ForgottenText | None = None) -> list[Path]:
+    """Clean each queued text. Return the files that failed, and those that still have the `forgotten` text."""
     left = []
     for path in list_entries(settings):
         try:
-            _clean_queue_entry(settings, path, partial(_remove_text, forgotten=text, projects=projects))
-            if _has_text(path, text):
+            _clean_queue_entry(settings, path, clean)
+            if forgotten is not None and _has_text(path, forgotten):
                 left.append(path)
-        except FileNotFoundError:
-            continue
-        except OSError, Unavailable:
-            left.append(path)
-    return left
-
-
-def withdraw_entries(settings: Settings, clean: Callable[[str, str, str, float], str]) -> list[Path]:
-    """Pass each queued text to `clean`, with its session, project and time. Return the files that failed."""
-
-    def clean_text(entry: dict[str, Any], text: str) -> str:
-        # A session's texts are those of a turn that began before it was queued.
-        at = times.to_micros(entry["at"]) / 1e6 if entry.get("at") and "text" in entry else 0
-        cleaned = clean(text, entry.get("session", ""), entry.get("flags", {}).get("project", ""), at)
-        return "" if "text" in entry and cleaned != text else cleaned
-
-    left = []
-    for path in list_entries(settings):
-        try:
-            _clean_queue_entry(settings, path, clean_text)
         except FileNotFoundError:
             continue
         except OSError, Unavailable:
@@ -87,7 +68,7 @@ def _has_text(path: Path, text: ForgottenText) -> bool:
     return any(map(text.occurs_in, {content, unescaped}))
 
 
-def _clean_queue_entry(settings: Settings, path: Path, clean: Callable[[dict[str, Any], str], str]) -> None:
+def _clean_queue_entry(settings: Settings, path: Path, clean: TextCleaner) -> None:
     """Clean the texts of a rule or session that waits to be saved to the same memory."""
     if path.suffix != ".json":  # another process is saving it
         return
@@ -106,7 +87,7 @@ def _clean_queue_entry(settings: Settings, path: Path, clean: Callable[[dict[str
         files.replace_atomically(path, msgspec.json.encode(cleaned))
 
 
-def _remove_text(entry: dict[str, Any], text: str, forgotten: ForgottenText, projects: set[str]) -> str:
+def remove_text(entry: dict[str, Any], text: str, forgotten: ForgottenText, projects: set[str]) -> str:
     if projects.isdisjoint((entry.get("flags", {}).get("project"), USER)):
         return text
     sentences = filter(None, text_lines.split_sentences(text))

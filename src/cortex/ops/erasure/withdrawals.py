@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from itertools import batched
+from typing import Any
 
 from msgspec import Struct, json, structs
 
@@ -29,7 +30,7 @@ from cortex.memory.sessions.turn_links import TurnLink
 from cortex.memory.sessions.turns import TurnText
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.versions import histories
-from cortex.ops import kept_turns
+from cortex.ops import kept_turns, session_marks
 from cortex.ops.erasure import save_queue, scrub
 from cortex.ops.erasure.copies import Coverage, Hint
 from cortex.ops.erasure.plan import Erasure
@@ -38,7 +39,6 @@ from cortex.ops.erasure.stores import LocalStore, Part, Store, Stores, read_revi
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import StoreFact
-from cortex.ops.private import capturing
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -67,14 +67,7 @@ async def preview(erasure: Erasure) -> None:
             outcome.derived.append(await store.ctx.database.read(partial(lookup.get_current, fact_id=fact_id)))
         outcome.masked += [fact for fact in copies.masked if fact.id not in selected]
         outcome.spared |= {fact_id: why for fact_id, why in copies.spared.items() if fact_id not in selected}
-    _note_rebuilds(erasure)
     await _explain_copies(erasure)
-
-
-def _note_rebuilds(erasure: Erasure) -> None:
-    is_selected = bool(erasure.containing) and any(one.is_session for part in erasure.parts for one in part.text.parts)
-    is_derived = any(kept_sessions.is_saved_session(fact.type, fact.key) for fact in erasure.outcome.derived)
-    erasure.outcome.rebuilds = (is_selected or is_derived) and not erasure.session_id
 
 
 async def list_rebuilt(erasure: Erasure) -> list[Fact]:
@@ -99,9 +92,9 @@ async def record(erasure: Erasure) -> None:
         except CortexError as error:  # The database is lost, or this machine has no writable folder.
             erasure.outcome.errors["withdrawals"] = error
     if planned.records and stores.private is not None:
-        for links in batched(planned.links, capturing.BATCH_MARKS):  # only a turn that is not erased yet has them
-            await capturing.link_turns(stores.private.ctx, links)
-        await capturing.record_withdrawals(stores.private.ctx, planned.records)
+        for links in batched(planned.links, session_marks.BATCH_MARKS):  # only a turn that is not erased yet has them
+            await session_marks.link_turns(stores.private.ctx, links)
+        await session_marks.record_withdrawals(stores.private.ctx, planned.records)
         erasure.recorded += planned.records
     while erasure.rebuilt:
         _queue_rebuild(stores.settings, erasure.rebuilt.pop())
@@ -267,8 +260,7 @@ async def settle_erasure(erasure: Erasure) -> None:
         error.hint = "the next `cortex forget` of any fact tries again"
         raise
     if position > settled:
-        await capturing.record_withdrawals(private, [withdrawal_records.make_settled(position)])
-    _note_rebuilds(erasure)
+        await session_marks.record_withdrawals(private, [withdrawal_records.make_settled(position)])
     await _explain_copies(erasure)
 
 
@@ -279,24 +271,24 @@ def _queue_rebuild(settings: Settings, fact: Fact) -> None:
 
 
 async def _explain_copies(erasure: Erasure) -> None:
-    """Name the hidden rewordings of the erased facts, and tell the turns among all that still have the text."""
-    if (private := erasure.stores.private) is None:
-        return
+    """Say whether episodes are saved again, and name the hidden rewordings and the turns that still have the text."""
+    outcome = erasure.outcome
+    is_selected = bool(erasure.containing) and any(one.is_session for part in erasure.parts for one in part.text.parts)
+    is_derived = any(kept_sessions.is_saved_session(fact.type, fact.key) for fact in outcome.derived)
+    outcome.rebuilds = (is_selected or is_derived) and not erasure.session_id
 
-    def list_rewordings(tx: Tx) -> list[str]:
-        erased = {*erasure.outcome.erased, *(fact.id for fact in erasure.outcome.derived)}
-        erased |= {one for fact_id in erased for one in histories.list_private_ids(tx, fact_id)}
+    def read(tx: Tx) -> tuple[list[str], list[str]]:
+        erased = {*outcome.erased, *(fact.id for fact in outcome.derived)}
+        erased |= {private_id for fact_id in erased for private_id in histories.list_private_ids(tx, fact_id)}
         assessments = ASSESSMENTS.read_all(tx).items()
-        return select_unerased(tx, [own for own, one in assessments if one.kind == "repeat" and one.other in erased])
+        repeats = [own for own, found in assessments if found.kind == "repeat" and found.other in erased]
+        copies = select_unerased(tx, outcome.copies)
+        return select_unerased(tx, repeats), [one for one in copies if lookup.get_current(tx, one).type == turns.TYPE]
 
-    erasure.outcome.copies += await private.ctx.database.read(list_rewordings)
-
-    def select_turns(tx: Tx) -> list[str]:
-        return [
-            one for one in select_unerased(tx, erasure.outcome.copies) if lookup.get_current(tx, one).type == turns.TYPE
-        ]
-
-    erasure.outcome.spared |= dict.fromkeys(await private.ctx.database.read(select_turns), "repeats")
+    if erasure.stores.private is not None:
+        rewordings, turn_ids = await erasure.stores.private.ctx.database.read(read)
+        outcome.copies += rewordings
+        outcome.spared |= dict.fromkeys(turn_ids, "repeats")
 
 
 async def _mask_facts(erasure: Erasure, store: LocalStore, holders: list[Fact], coverage: Coverage) -> None:
@@ -366,17 +358,21 @@ def _clean_hook_files(erasure: Erasure, coverage: Coverage) -> None:
     """Clean the queued saves, and drop the titles, which their reader then takes from what remains of a session."""
     settings = erasure.stores.settings
 
-    def clean_text(text: str, session_id: str, project: str, at: float) -> str:
-        return "" if coverage.covers_session(session_id, project, at) else coverage.mask(text, project, at)
+    def clean_queued(entry: dict[str, Any], text: str) -> str:
+        is_rule = "text" in entry
+        # A session's texts are those of a turn that began before it was queued.
+        at = times.to_micros(entry["at"]) / 1e6 if is_rule and entry.get("at") else 0
+        cleaned = coverage.clean(text, entry.get("session", ""), entry.get("flags", {}).get("project", ""), at)
+        return "" if is_rule and cleaned != text else cleaned
 
     def is_affected(entry: RecentSession) -> bool:
         return entry.uses_memory(settings) and (coverage.outdates_title(entry) or is_branch_covered(entry))
 
     def is_branch_covered(entry: RecentSession) -> bool:
-        return clean_text(entry.branch, entry.session, entry.project, entry.prompted_at) != entry.branch
+        return coverage.clean(entry.branch, entry.session, entry.project, entry.prompted_at) != entry.branch
 
     left = erasure.outcome.files_left
-    left += [path for path in save_queue.withdraw_entries(settings, clean_text) if path not in left]
+    left += [path for path in save_queue.clean_entries(settings, clean_queued) if path not in left]
     try:
         if not any(map(is_affected, recent_sessions.read_sessions(settings.home, with_expired=True))):
             return
