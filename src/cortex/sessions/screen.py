@@ -9,9 +9,9 @@ from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.sessions import session_log, tasks
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog
+from cortex.sessions.transcripts.model import REMOVED
 from cortex.sessions.transcripts.outcomes import extract_prose
 from cortex.sessions.transcripts.rules import StatedRules
-from cortex.sessions.transcripts.model import REMOVED
 from cortex.settings.project_detection import resolve_path
 
 
