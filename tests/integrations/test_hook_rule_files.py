@@ -12,6 +12,7 @@ from test_session_story_page import open_local
 from tests.server.dashboard.dashboard_client import Elements
 
 from cortex.base import limits, token_count
+from cortex.memory.sessions.kept_sessions import quotes_prompt
 
 RULE = "Never log card numbers."
 INSTRUCTION = "read them before you start"
@@ -260,11 +261,12 @@ def test_last_session_is_only_its_title_and_open_steps(home: Home):
     session.ask("Fix the rounding of invoice totals")
     session.plan(round_once="completed", migrate_old_invoices="pending")
     session.edit("pay.py")
-    session.answer("The totals are now rounded after the tax was added.")
+    session.answer("The totals are now rounded once. That happens after the tax was added.")
     session.end()
 
     for briefing in (brief(home), home.run("recall")):
         assert "Fix the rounding of invoice totals" in briefing
+        assert "The totals are now rounded once." in briefing
         assert "migrate old invoices" in briefing
         assert "pay.py" not in briefing
         assert "after the tax" not in briefing
@@ -284,6 +286,7 @@ def test_captured_lesson_is_found_but_not_briefed(home: Home):
     for read in READERS.values():
         assert CAUSE not in read(home)
     assert CAUSE in home.run("search", "stale lock")
+    assert not quotes_prompt(home.episodes()[0].content)
     assert CAUSE in home.run("recall", "--tag", "unconfirmed")
     assert CAUSE in ask(home, "is there a stale lock file in the cache folder?")
 

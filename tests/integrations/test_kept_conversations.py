@@ -16,7 +16,6 @@ from kept_chats import (
     TASK,
     begin_chat,
     decide,
-    list_holders,
     list_pointers,
     list_turns,
     read_turns,

@@ -123,10 +123,13 @@ def summarize(
             break
     reasons = [*_format_plans(log, screen), *_format_causes(log, screen, "\n".join(work))]
     content = "\n".join([CLIENT + client, *reasons, *work, *_format_unfinished(log, screen, is_cut_off)])
+    content = remove_sensitive(content)
+    # A briefing shows the title, and must not state a lesson that nobody has confirmed.
+    title = next(title for title in kept_sessions.list_titles(content) if not find_lessons(title))
     answer = outcomes[-1].prose if outcomes else ""
     return SessionSummary(
         # Filter again, because truncating and joining may create text that is rejected as sensitive.
-        remove_sensitive(kept_sessions.add_title(remove_sensitive(content))),
+        remove_sensitive(f"{title}\n{content}"),
         [outcome.turn.id for outcome in outcomes],
         files,
         shorten(answer, LAST_ANSWER_CHARS),

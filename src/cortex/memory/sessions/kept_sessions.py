@@ -65,7 +65,7 @@ def is_idle(key: str | None, content: str) -> bool:
 def read_title(content: str) -> str:
     """Return a saved session's title. A session that an earlier version saved gets one from the agent's words."""
     first, _, rest = content.partition("\n")
-    return _derive_title(content) if first.startswith(CLIENT) and not rest.startswith(CLIENT) else first
+    return list_titles(content)[0] if first.startswith(CLIENT) and not rest.startswith(CLIENT) else first
 
 
 def find_client_line(key: str | None, content: str) -> str:
@@ -82,11 +82,6 @@ def read_unfinished(content: str) -> str:
     return content.partition(f"\n{UNFINISHED}: ")[2].partition("\n")[0]
 
 
-def add_title(content: str) -> str:
-    """Give a session's text a title in the agent's words."""
-    return f"{_derive_title(content)}\n{content}"
-
-
 def hide_prompts(content: str) -> str:
     """Return a saved session without the user's words, in whichever format an earlier release saved them."""
     lines = [line for line in content.split("\n") if not line.startswith(f"{PROBLEM}: ")]
@@ -96,20 +91,26 @@ def hide_prompts(content: str) -> str:
     # A revision may have added lines above the title.
     start = next((place for place, line in enumerate(lines) if line.startswith(CLIENT)), 0)
     rest = "\n".join(lines[start:])
-    return add_title(rest) if start else rest
+    if not start:
+        return rest
+    titles = list_titles(rest)
+    return f"{lines[0] if lines[0] in titles else titles[0]}\n{rest}"
 
 
 def quotes_prompt(content: str) -> bool:
     return hide_prompts(content) != content
 
 
-def _derive_title(content: str) -> str:
-    """Return the title of the agent's plan, or else its first commit, its first answer or its files."""
+def list_titles(content: str) -> list[str]:
+    """List the titles in the agent's words, best first: its plan, a commit, its first answer, its files, its client."""
     quotes = [read_quotes(content, label)[:1] for label in (PLAN, OUTCOME, FOUND)]
     plan, *answers = ([re.split(r"(?<=[.!?]) (?<=.{20})|(?<=[。！？])", text)[0] for text in texts] for texts in quotes)
     commits = re.findall(rf"(?m)^{COMMITS}: (?:[0-9a-f]{{7,40}} )?(.+?)(?=, [0-9a-f]{{7,40}} |$)", content)
     files = [f"Changed {names}" for names in re.findall(rf"(?m)^{FILES}: (.+)", content)]
-    title = next(chain(plan, commits, *answers, files), content.partition("\n")[0])
+    return list(map(_shorten_title, chain(plan, commits, *answers, files, [content.partition("\n")[0]])))
+
+
+def _shorten_title(title: str) -> str:
     if len(title) <= TITLE_CHARS:
         return title
     cut = title[: TITLE_CHARS - 1]
