@@ -24,7 +24,7 @@ def _consent(home):
 @contextmanager
 def shift_clock(days):
     read_clock = time.time_ns
-    with mock.patch("time.time_ns", lambda: read_clock() + days * DAY * 10**9):
+    with mock.patch("time.time_ns", side_effect=lambda: read_clock() + days * DAY * 10**9):
         yield
 
 
