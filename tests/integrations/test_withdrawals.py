@@ -270,7 +270,7 @@ def test_truncated_copy_of_a_sentence_is_masked():
     words = split_words("the zeppelin server is too slow for this test")
     phrases = forgotten_phrases.SaltedPhrases([(forgotten_phrases.hash_sentence(words), lambda _: True)])
 
-    masked = forgotten_phrases.mask_text("Found: “Hi. The Zeppelin server is too slow fo…”", 0, [phrases.find])
+    masked = forgotten_phrases.mask_text("Found: “Hi. The Zeppelin server is too slow for th…”", 0, [phrases.find])
 
     assert masked == "Found: “Hi. [forgotten]”"
 
