@@ -217,7 +217,7 @@ def test_month_is_played_with_three_agents(tmp_path: Path, monkeypatch: pytest.M
     assert OLD in [line["text"] for line in noisy["lines"]]
     assert OLD not in [line["text"] for line in tidy["lines"]]
     assert all(line["is_captured"] for line in silent["lines"])
-    assert "Move the billing deploy" in silent["at_start"]
+    assert "Move the deploy" in silent["at_start"]
     assert NEW not in silent["at_start"]
     assert "shop: 2 sessions, 1 questions. Written by a language model." in lines(result)
     assert not (tmp_path / "own").exists()
