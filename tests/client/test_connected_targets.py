@@ -87,8 +87,9 @@ def test_change_names_only_the_place_of_its_fact(laptop, words):
     shared = laptop.ask(SHOP, "store", "Parcels go by rail")["id"]
     personal = laptop.ask(DIARY, "store", "Gifts hide in the attic")["id"]
     assert list_targets(laptop, SHOP, *words, private) == [PRIVATE]
-    assert list_targets(laptop, SHOP, *words, shared) == [laptop.acme.url]
-    assert list_targets(laptop, SHOP, *words, personal) == ["this machine"]
+    records = [PRIVATE] if words == ("forget",) else []  # it keeps the text out of later readings of transcripts
+    assert list_targets(laptop, SHOP, *words, shared) == [laptop.acme.url, *records]
+    assert list_targets(laptop, SHOP, *words, personal) == ["this machine", *records]
 
 
 @pytest.mark.parametrize("command", ["retract", "forget"])

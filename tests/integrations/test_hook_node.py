@@ -30,7 +30,7 @@ def test_hooks_save_and_recall_through_a_server(home: Home, node: Node) -> None:
 
     told = home.hook("codex", "SessionStart", session_id="2")
 
-    assert "Count blank lines too" in told
+    assert "Blank lines were taken for comments" in told
     assert FOUND in open_last_session(home, told)
     assert home.read_error_log() == ""
 

@@ -193,8 +193,7 @@ def test_rule_does_not_reach_the_shared_file(home: Home, pasted: str) -> None:
     home.end_session(*turn(f"Fix the build. {RULE}{pasted}", answer, "Edit"))
 
     (episode,) = home.episodes()
-    assert "Fix the build." in str(episode.meta)
-    assert "pnpm" not in str(episode.meta)
+    assert "pnpm" not in str(episode)
     assert episode.content.endswith("“The build passes.”")
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import httpx2
 import pytest
 from agent_sessions import AgentSession
+from client_sessions import run_command
 from homes import Home
 from tests.server.dashboard.dashboard_client import Elements
 from tests.server.dashboard.local_dashboard import start_dashboard
@@ -90,7 +91,7 @@ def test_a_session_reads_as_a_story_and_loses_forgotten_text(home: Home) -> None
         assert "ferry" not in browser.get(address).text
         assert SECOND in browser.get(address).text
 
-        home.run("forget", "--thread", "session:session-1", "--yes")
+        assert run_command(home, "forget", "--thread", "session:session-1", "--yes")[0] == 0
         assert not re.search("quokka|wombat|rounded", browser.get(address).text + browser.get("/activity").text)
         assert "no saved episode" in browser.get(address).text
 

@@ -18,6 +18,7 @@ from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEnt
 from cortex.importers.json_fields import Line
 from cortex.importers.records import json_records
 from cortex.memory.learned.messages import LEARNED_FROM
+from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session
 from cortex.sessions.transcripts import files, lines
 from cortex.sessions.transcripts.model import (
@@ -158,4 +159,7 @@ def _read_message(step: Prompt | AgentAnswer, screen: SessionScreen) -> Iterator
     if is_agents_text and (screen.may_quote(message.text) or (step.is_screened and REMOVED in step.text)):
         message.text = screen.remove_quotes(message.text.replace(f" {REMOVED} ", " "))
         yield Skip(step.where, _LACKS_HISTORY if screen.is_blind else turns.PRIVATE, loss=screen.is_blind)
+    if FORGOTTEN in message.text:
+        message.text = message.text.replace(FORGOTTEN, "")
+        message.why_empty = _WITHHELD["forgotten"]
     yield message
