@@ -10,6 +10,7 @@ from itertools import count, takewhile
 
 from agent_sessions import read_context
 
+from cortex.base import times
 from cortex.base.system.client_folders import locate_claude_notes
 
 LIMIT = "You've hit your usage limit."
@@ -24,7 +25,7 @@ def create_id():
 
 
 def format_now():
-    return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return f"{times.now()[:23]}Z"
 
 
 def append_line(path, line):

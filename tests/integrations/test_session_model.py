@@ -295,7 +295,6 @@ def run_sequence(home, seed, monkeypatch):
     read_clock = time.time_ns
     monkeypatch.setattr(time, "time_ns", lambda: read_clock() + model.offset * 10**9)
     monkeypatch.setattr(time, "time", lambda: time.time_ns() / 1e9)
-    monkeypatch.setattr(client_sessions, "format_now", lambda: f"{times.now()[:23]}Z")
     append_line = client_sessions.append_line
 
     def append_now(path, line):
