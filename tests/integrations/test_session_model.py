@@ -24,6 +24,11 @@ SOAK_OPERATIONS = 5_000
 MARKER = re.compile(r"zq[a-z]{8}")
 
 
+def pass_millisecond():
+    """Let the clock move on. A transcript's times have only milliseconds, so they would tie with a command's."""
+    time.sleep(0.002)
+
+
 @dataclass(eq=False)
 class Turn:
     """`opening` marks the first sentence, which may be a rule, and `closing` the rest of the turn."""
@@ -176,13 +181,13 @@ class SessionModel:
         window = self.choose_window()
         if window is None:
             return None
-        time.sleep(0.002)  # A transcript's times have milliseconds.
+        pass_millisecond()
         self.run("pause")
         os.utime(self.home.cortex_home / "hooks" / "paused", (time.time(), time.time()))
-        time.sleep(0.002)
+        pass_millisecond()
         self.withdraw(self.add_turn(window))
         self.run("resume")
-        time.sleep(0.002)
+        pass_millisecond()
         return self.add_turn(window)
 
     def work_with_hooks_off(self):
@@ -214,7 +219,7 @@ class SessionModel:
         if turn := self.choose(self.list_visible()):
             self.run("forget", "--thread", self.find_kept(turn).thread, "--yes")
             self.withdraw(*turn.chat.turns)
-            time.sleep(0.002)
+            pass_millisecond()
         return turn
 
     def read_history(self):
@@ -290,7 +295,11 @@ ACTIONS = {
 }
 
 
-def run_sequence(home, seed, monkeypatch):
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=[pytest.mark.soak] * (seed > 1)) for seed in range(SOAK_OPERATIONS // STEPS)]
+)
+def test_nothing_withdrawn_returns_and_nothing_else_is_lost(home, seed, monkeypatch):
+    """`SessionModel.check` compares the memory with the model after every step."""
     model = SessionModel(home, seed)
     read_clock = time.time_ns
     monkeypatch.setattr(time, "time_ns", lambda: read_clock() + model.offset * 10**9)
@@ -318,10 +327,3 @@ def run_sequence(home, seed, monkeypatch):
     except AssertionError as error:
         error.add_note(f"seed {seed}: {' '.join(model.steps)}")
         raise
-
-
-@pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=[pytest.mark.soak] * (seed > 1)) for seed in range(SOAK_OPERATIONS // STEPS)]
-)
-def test_nothing_withdrawn_returns_and_nothing_else_is_lost(home, seed, monkeypatch):
-    run_sequence(home, seed, monkeypatch)
