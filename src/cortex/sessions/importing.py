@@ -159,7 +159,7 @@ def _read_message(step: Prompt | AgentAnswer, screen: SessionScreen) -> Iterator
     if is_agents_text and (screen.may_quote(message.text) or (step.is_screened and REMOVED in step.text)):
         message.text = screen.remove_quotes(message.text.replace(f" {REMOVED} ", " "))
         yield Skip(step.where, _LACKS_HISTORY if screen.is_blind else turns.PRIVATE, loss=screen.is_blind)
-    if FORGOTTEN in message.text:
-        message.text = message.text.replace(FORGOTTEN, "")
+    if FORGOTTEN in message.text and not message.text.replace(FORGOTTEN, "").strip():
+        message.text = ""
         message.why_empty = _WITHHELD["forgotten"]
     yield message
