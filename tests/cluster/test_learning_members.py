@@ -14,6 +14,10 @@ from suites import needs
 pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")
 
 
+def list_learned(node, user):
+    return node.call("POST", "/v1/users/list", {"user": user, "tags": ["learned"]})["facts"]
+
+
 def add_and_wait(nodes, round_name):
     """Add a message for another user on each node, and wait until all nodes have their facts."""
     items = [f"{round_name}-{node.name}" for node in nodes]
@@ -21,8 +25,7 @@ def add_and_wait(nodes, round_name):
         node.call("POST", "/v1/users/add", {"user": node.name, "messages": [f"I own {item}"]})
 
     def has_fact(node, item):
-        page = node.call("POST", "/v1/users/list", {"user": item.partition("-")[2], "tags": ["learned"]})
-        return any(item in fact["content"] for fact in page["facts"])
+        return any(item in fact["content"] for fact in list_learned(node, item.partition("-")[2]))
 
     wait_for("the facts", lambda: all(has_fact(node, item) for node in nodes for item in items))
     return items
@@ -36,9 +39,15 @@ def test_one_member_learns_and_another_takes_over(tmp_path):
             node.environment = model.environ | {"CORTEX_SERVE_LEARN": "on", "CORTEX_LEARN_PAUSE_SECONDS": "1"}
 
         with start_cluster(tmp_path, prepare=turn_on) as cluster:
-            items = add_and_wait(cluster.nodes, "first")
+            first = add_and_wait(cluster.nodes, "first")
+            asked = [item for prompt in model.prompts for item in list_items(prompt)]
             followers = cluster.list_followers()
             cluster.wait_for_leader().kill()
-            items += add_and_wait(followers, "second")
+            second = add_and_wait(followers, "second")
+            learned = [fact["content"] for node in followers for fact in list_learned(followers[0], node.name)]
 
-    assert sorted(item for prompt in model.prompts for item in list_items(prompt)) == items
+    assert sorted(asked) == first
+    # A request may be repeated while the leader changes, but only one reply is stored.
+    assert [sum(item in content for content in learned) for item in second] == [1, 1]
+    later = [item for prompt in model.prompts for item in list_items(prompt)][len(asked) :]
+    assert set(later) == set(second)
