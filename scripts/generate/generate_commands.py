@@ -55,7 +55,7 @@ def find_modules() -> dict[str, str]:
     modules: dict[str, str] = {}
     # Python moves a module to the end of `sys.modules` once it has run, so a declaring module precedes its importers.
     for module in [
-        name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.ingest.", "cortex.code.ops."))
+        name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.documents.", "cortex.code.ops."))
     ]:
         for operation in load_module_operations(module):
             modules.setdefault(operation.name, module)

@@ -24,7 +24,7 @@ from cortex.cli.command_tree import find, list_area_commands, list_visible_comma
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.usage import parse_usage
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
+from cortex.documents.watchlist.sources import FollowedFile, FollowedSource, SourceState
 from cortex.ledger import findings, mark_entries
 from cortex.mcp.lists import LISTS, read_tool_entries
 from cortex.ops.operation import Operation

@@ -119,7 +119,7 @@ def open_app(
     if is_new:
         project = None  # Locating it again records the folder, which needs the database.
     if is_new and may_follow_files(settings):
-        from cortex.importers.following import sources  # a database is rarely created
+        from cortex.documents.watchlist import sources  # a database is rarely created
 
         sources.expire_imports(settings)
     database = _open_database(settings, create=create)

@@ -19,8 +19,8 @@ from cortex.base import limits
 from cortex.base.system.blocking import has_running_loop
 from cortex.client import temporary_memory
 from cortex.client.opening import open_routed_app
+from cortex.documents.formats.cortex4 import facts as cortex4_facts
 from cortex.errors import Invalid, NotFound
-from cortex.importers.cortex4 import facts as cortex4_facts
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.facts import counts
 from cortex.memory.facts.fact_numbers import get_fact_number

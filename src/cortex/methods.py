@@ -12,17 +12,17 @@ from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.base.system.blocking import make_blocking
 from cortex.dispatch.catalog import BY_NAME
-from cortex.ingest.following.import_counts import (
+from cortex.documents.following.import_counts import (
     CountImports,
     FollowedRecord,
     ImportCounts,
     ReadFollowed,
     UpdateFollowed,
 )
-from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ImportedDocuments, ListDocuments
-from cortex.ingest.imports.import_request import ImportFiles, ImportReport
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import (
+from cortex.documents.imports.documents import EndDocuments, FollowedEntry, ImportedDocuments, ListDocuments
+from cortex.documents.imports.import_request import ImportFiles, ImportReport
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import (
     LinkTeamFiles,
     ReadTeamMemory,
     TeamLink,

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.dispatch.catalog import load_operations
-from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
-from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ListDocuments
-from cortex.ingest.imports.import_request import ImportFiles
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TextOrigin, UpdateTeamMemory
+from cortex.documents.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
+from cortex.documents.imports.documents import EndDocuments, FollowedEntry, ListDocuments
+from cortex.documents.imports.import_request import ImportFiles
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, TextOrigin, UpdateTeamMemory
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent

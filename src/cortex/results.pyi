@@ -82,15 +82,15 @@ from cortex.code.vfs.results import (
     VersionsStatus,
     WrittenFile,
 )
-from cortex.importers.cortex4.hash_chains import ChainFinding
-from cortex.importers.items import Skip
-from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.following.import_counts import FollowedRecord, ImportCount, ImportCounts, PublishedDocument
-from cortex.ingest.imports.documents import FollowedEntry, FollowedPath, ImportedDocument, ImportedDocuments
-from cortex.ingest.imports.import_cortex4_votes import TrustImported
-from cortex.ingest.imports.import_request import FileImported, ImportReport, Skipped
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import TeamLink, TeamMemory, TeamUpdate, TeamVersion, TextOrigin
+from cortex.documents.following.import_counts import FollowedRecord, ImportCount, ImportCounts, PublishedDocument
+from cortex.documents.formats.cortex4.hash_chains import ChainFinding
+from cortex.documents.formats.items import Skip
+from cortex.documents.formats.sources.folders import SkippedFile
+from cortex.documents.imports.documents import FollowedEntry, FollowedPath, ImportedDocument, ImportedDocuments
+from cortex.documents.imports.import_cortex4_votes import TrustImported
+from cortex.documents.imports.import_request import FileImported, ImportReport, Skipped
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import TeamLink, TeamMemory, TeamUpdate, TeamVersion, TextOrigin
 from cortex.learning.model import LearnedFact, LearnReport, MarkedFact, UserLearnReport
 from cortex.ledger.findings import CloneReport, Finding, LogChecked, Verification
 from cortex.memory.admission.policy import AdmissionRule

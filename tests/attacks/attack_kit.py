@@ -10,7 +10,7 @@ from typing import Any
 import apsw
 
 from cortex.base import limits
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey

@@ -17,8 +17,8 @@ import cortex
 import forked
 from cortex.base import limits
 from cortex.base.system import file_lock
-from cortex.importers.following import check, sources
-from cortex.ingest.following import files, steps
+from cortex.documents.following import files, steps
+from cortex.documents.watchlist import check, sources
 from cortex.integrations.hooks import followed_files
 from cortex.settings import load
 from hook_timeouts import PATIENT_CORTEX
@@ -133,7 +133,7 @@ def test_corrections_and_forgetting_stand(home: Path) -> None:
 
 
 def test_unchanged_files_start_no_process_and_are_not_read(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
+    monkeypatch.setattr("cortex.documents.watchlist.stamps._TICK_NS", 0)
     ask("import", "--discover", "--yes")
     write(shop / "main.py", "")
     monkeypatch.setattr(subprocess, "Popen", None)
@@ -243,7 +243,7 @@ def test_skipped_section_that_outdates_nothing_is_no_failure(notes: Path) -> Non
 
 
 def test_failing_file_keeps_its_facts_and_is_reported(notes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
+    monkeypatch.setattr("cortex.documents.watchlist.stamps._TICK_NS", 0)
     write(notes / "a.md", "Use Node 22 with ghp_" + "aB3dE5gH7jK9mN1pQ3sT5vW7yZ9bC1dF3hJ5" + ".\n")
     assert search() == ["Use Node 20."]
     assert check.list_due_sources(load(), None, None) == []

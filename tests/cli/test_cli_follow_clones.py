@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from tests.cli.teams import Team, Teammate, run_git
 
-from cortex.ingest.following import files
+from cortex.documents.following import files
 from nodes import run_server
 
 

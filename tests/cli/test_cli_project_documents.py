@@ -17,10 +17,10 @@ from tests.cluster.sync.sites import Site
 import forked
 from cortex import settings
 from cortex.base import ids
-from cortex.importers.following import check, sources
-from cortex.ingest.following import adoption, import_counts
-from cortex.ingest.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
-from cortex.ingest.imports.documents import EndDocuments, FollowedEntry
+from cortex.documents.following import adoption, import_counts
+from cortex.documents.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
+from cortex.documents.imports.documents import EndDocuments, FollowedEntry
+from cortex.documents.watchlist import check, sources
 from cortex.ops.erasure.requests import DeleteProject
 from cortex.ops.facts.project_policy import SetProject
 from cortex.ops.facts.read import ListFacts

@@ -12,7 +12,7 @@ import pytest
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cluster.sync.sites import Site
 
-from cortex.ingest.following import files
+from cortex.documents.following import files
 from cortex.ops.facts.read import ListFacts
 from sampling import sample_product
 

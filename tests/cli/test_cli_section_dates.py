@@ -14,10 +14,10 @@ import pytest
 from msgspec import structs
 from tests.cli.teams import Team, Teammate
 
-from cortex.importers.following import check
-from cortex.importers.notes import markdown
-from cortex.ingest.following import files
-from cortex.ingest.imports import blaming
+from cortex.documents.following import files
+from cortex.documents.formats.notes import markdown
+from cortex.documents.imports import blaming
+from cortex.documents.watchlist import check
 from cortex.integrations.hooks import followed_files
 from nodes import run_server
 

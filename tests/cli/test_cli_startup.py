@@ -27,7 +27,7 @@ PACKAGE_MODULES = {"cortex", "cortex.base"}
 # Each of these brings many others with it, and no everyday command needs it.
 SLOW_MODULES = {
     "cortex.cli.output.report_renderers",
-    "cortex.importers",
+    "cortex.documents.formats",
     "cortex.memory.graph.extract",
     "cortex.code.ops.operations",
     "cortex.ops.erasure",
@@ -114,7 +114,7 @@ def test_the_command_table_and_the_help_are_current() -> None:
 
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:
-    packages = ("cortex.ops.", "cortex.ingest.", "cortex.learning.", "cortex.code.ops.")
+    packages = ("cortex.ops.", "cortex.documents.", "cortex.learning.", "cortex.code.ops.")
     modules = [name for name in sys.modules if name.startswith(packages)]
     # The dashboard's listings are copies of an operation, with its permissions, that no other interface offers.
     listings = (

@@ -8,10 +8,10 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 
 from cortex.base import ids
 from cortex.dispatch.catalog import load_operations
+from cortex.documents.imports.documents import FollowedEntry
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import TeamLink
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.ingest.imports.documents import FollowedEntry
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import TeamLink
 from cortex.ops.facts.write import NewFact
 from cortex.ops.votes.vote_checker import NewVote
 

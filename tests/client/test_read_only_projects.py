@@ -17,10 +17,10 @@ from cortex.base.project_patterns import MixedAccess
 from cortex.base.user_projects import make_user_project
 from cortex.dispatch.catalog import load_operations
 from cortex.dispatch.invoke import is_permitted
+from cortex.documents.imports.documents import FollowedEntry
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import TeamLink
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
-from cortex.ingest.imports.documents import FollowedEntry
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import TeamLink
 from cortex.ops.facts.write import NewFact
 from cortex.ops.node.api_key_cache import build_permissions
 from cortex.ops.node.api_keys import CreateKey, RevokeKey, UpdateKey

@@ -2,9 +2,9 @@
 
 from pathlib import Path
 
-from cortex.importers import readers
-from cortex.importers.items import DETECT_ALL, Item, Notice, ReadOptions, Skip, SkippedEntry
-from cortex.importers.records.record_ids import IdentifiedItem
+from cortex.documents.formats import readers
+from cortex.documents.formats.items import DETECT_ALL, Item, Notice, ReadOptions, Skip, SkippedEntry
+from cortex.documents.formats.records.record_ids import IdentifiedItem
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from import_entries import items, read, skip, write
 
-from cortex.importers import readers
-from cortex.importers.items import Item, Skip
+from cortex.documents.formats import readers
+from cortex.documents.formats.items import Item, Skip
 
 ENDED = {
     "superseded": [

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 from import_entries import notices, read, write
 
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item
 
 BODY = "\n\n## Context\n\nWe have no server.\n\n## Decision\n\nKeep one file.\n"
 RECORDS = {

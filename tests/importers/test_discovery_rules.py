@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex.importers import discovery
+from cortex.documents.formats import discovery
 from cortex.settings import document_naming
 
 

@@ -9,9 +9,9 @@ import pytest
 from format_samples import NOON, SHAREGPT, as_lines, chatgpt_node, claude_code_line, codex_lines
 from import_entries import read, write
 
-from cortex.importers import readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, Skip
+from cortex.documents.formats import readers
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, Skip
 
 
 def take(tmp_path: Path, *values: Any) -> list[Item]:

@@ -8,9 +8,9 @@ import pytest
 from import_entries import items, read, skip
 
 from cortex.base import limits
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, Skip
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, Skip
 
 FACTS_4 = """
 CREATE TABLE facts (

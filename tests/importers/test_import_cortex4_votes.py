@@ -17,12 +17,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cortex.base import limits
+from cortex.documents.formats import readers
+from cortex.documents.formats.cortex4 import hash_chains
+from cortex.documents.formats.cortex4 import votes as cortex4_votes
+from cortex.documents.formats.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
+from cortex.documents.formats.items import Item, Skip
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
-from cortex.importers import readers
-from cortex.importers.cortex4 import hash_chains
-from cortex.importers.cortex4 import votes as cortex4_votes
-from cortex.importers.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
-from cortex.importers.items import Item, Skip
 
 FACTS = """
 CREATE TABLE facts (

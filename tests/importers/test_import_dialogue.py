@@ -7,7 +7,7 @@ import pytest
 from import_entries import items, notices, read, skip, write
 
 from cortex.base import limits
-from cortex.importers.items import Item, Skip
+from cortex.documents.formats.items import Item, Skip
 
 CHAT = """\
 [2026-03-01T11:00:00+01:00] Ann Lee: Shall we

@@ -9,11 +9,11 @@ from format_samples import NOON, SAMPLES
 from import_entries import items, notices, read, write
 
 from cortex.base import times
+from cortex.documents.formats import readers
+from cortex.documents.formats.decoding import find_encoding
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import ReadOptions
 from cortex.errors import Invalid
-from cortex.importers import readers
-from cortex.importers.decoding import find_encoding
-from cortex.importers.detect import detect
-from cortex.importers.items import ReadOptions
 
 
 @pytest.mark.parametrize("form", SAMPLES)
@@ -116,7 +116,7 @@ def test_one_bad_byte_does_not_garble_utf8(tmp_path: Path) -> None:
 def test_unicode_does_not_load_chardet(tmp_path: Path, encoding: str) -> None:
     path = write(tmp_path, "Größe prüfen".encode(encoding))
     script = (
-        "import pathlib, sys; from cortex.importers import decoding;"
+        "import pathlib, sys; from cortex.documents.formats import decoding;"
         "decoding.find_encoding(pathlib.Path(sys.argv[1])); sys.exit('chardet' in sys.modules)"
     )
 

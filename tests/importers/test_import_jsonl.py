@@ -8,9 +8,9 @@ import pytest
 from import_entries import items, notices, read, skip, write
 
 from cortex.base import limits
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, ReadOptions, Skip
-from cortex.importers.records import json_records
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, ReadOptions, Skip
+from cortex.documents.formats.records import json_records
 
 
 def line(**fields: Any) -> str:

@@ -7,9 +7,9 @@ from import_entries import items, read, write
 from markdown_it import MarkdownIt
 
 from cortex.base import limits
+from cortex.documents.formats.items import DETECT_ALL, Item, Skip
+from cortex.documents.formats.notes import markdown, outline, sections
 from cortex.errors import TooLarge
-from cortex.importers.items import DETECT_ALL, Item, Skip
-from cortex.importers.notes import markdown, outline, sections
 
 DOCUMENT = """\
 Written for agents.

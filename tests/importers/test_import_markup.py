@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from import_entries import notices, read, write
 
+from cortex.documents.formats import readers
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, Skip
 from cortex.errors import Invalid
-from cortex.importers import readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, Skip
 
 TEXT = "Jörg prüft die Größe für die Bücher jede Nacht."
 SAMPLES = {

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from import_entries import items, skip, write
 
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item
 from cortex.memory.graph import extract
 
 ENTITY = {"type": "entity", "name": "Ann", "entityType": "person", "observations": ["Likes tea", "Leads billing"]}

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from import_entries import items, skip, write
 
-from cortex.importers.items import Item
+from cortex.documents.formats.items import Item
 
 MEMORY = {
     "id": "892db2ae",

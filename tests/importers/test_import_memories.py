@@ -9,9 +9,9 @@ import apsw
 import pytest
 from import_entries import items, read, skip, write
 
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, Skip
 from cortex.errors import Invalid
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, Skip
 
 CREATED = "2020-01-01T00:00:00.000000Z"
 DATABASES = {

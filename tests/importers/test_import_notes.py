@@ -9,8 +9,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from import_entries import items, read, write
 
-from cortex.importers import readers
-from cortex.importers.items import Item, Passage, Skip
+from cortex.documents.formats import readers
+from cortex.documents.formats.items import Item, Passage, Skip
 
 
 def relations(found: list[Item]) -> list[str]:

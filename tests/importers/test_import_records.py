@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from import_entries import items, notices, read, write
 
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, ReadOptions
-from cortex.importers.records import surveys
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, ReadOptions
+from cortex.documents.formats.records import surveys
 
 
 def as_lines(*records: dict[str, Any]) -> str:

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from cortex.importers import readers
-from cortex.importers.items import Entry, Item
+from cortex.documents.formats import readers
+from cortex.documents.formats.items import Entry, Item
 
 # Each `~` is a space of the markup.
 DOCUMENTS = {

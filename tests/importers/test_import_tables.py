@@ -8,10 +8,10 @@ import openpyxl
 import pytest
 from import_entries import items, notices, read, write
 
+from cortex.documents.formats.dates import DateReader
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, ReadOptions, Skip
 from cortex.errors import Invalid
-from cortex.importers.dates import DateReader
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, ReadOptions, Skip
 
 NOTES = [("Pay, then ship", "2026-01-02"), ("Backups run at 02:00", "2026-01-15")]
 

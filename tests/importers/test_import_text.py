@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from import_entries import items, read, write
 
 from cortex.base import limits
-from cortex.importers import split_text
-from cortex.importers import text as importers_text
-from cortex.importers.items import Item, Skip
+from cortex.documents.formats import split_text
+from cortex.documents.formats import text as importers_text
+from cortex.documents.formats.items import Item, Skip
 
 
 def test_paragraphs_are_facts_with_their_line_as_source(tmp_path: Path) -> None:

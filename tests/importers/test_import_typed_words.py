@@ -6,7 +6,7 @@ import pytest
 from format_samples import as_lines, chatgpt_node
 from import_entries import read, write
 
-from cortex.importers.items import Item, Skip
+from cortex.documents.formats.items import Item, Skip
 
 REJECTED = (
     "The user doesn't want to proceed with this tool use. The tool use was rejected. "

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 from import_entries import read, write
 
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item
 from cortex.errors import Invalid
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
 
 MENU = '<div><ul><li><a href="/">Home</a><li><a href="/about">About us</a></ul></div>'
 BODY = "<h1>Backups</h1><p>Every night.</p>"

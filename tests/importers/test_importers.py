@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from import_entries import read, write
 
 from cortex.base import limits
+from cortex.documents.formats import files, readers
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item, check_item
+from cortex.documents.formats.records import json_records
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
-from cortex.importers import files, readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item, check_item
-from cortex.importers.records import json_records
 from sampling import examples
 
 FACT = '{"content": "x", "meta": {"memory": 1, "role": "a", "results": [{"memory": 1}]}}'

@@ -10,7 +10,7 @@ from homes import Home
 
 import forked
 from cortex.base.system.client_folders import locate_claude_notes
-from cortex.ingest.notes import splitting
+from cortex.documents.notes import splitting
 from cortex.requests import ListFacts
 
 FOLLOW = "--follow-memory"

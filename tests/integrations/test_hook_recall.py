@@ -55,7 +55,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
         "asyncio",
         "bracex",
         "click",
-        "cortex.importers.items",
+        "cortex.documents.formats.items",
         "cortex.memory.admission",
         "cortex.ops",
         "dataclasses",

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from homes import Home, read_session_log
 
-from cortex.importers import private_text
+from cortex.documents.formats import private_text
 from cortex.sessions import opening, session_log, session_summary
 
 FOUND = "The test fails at midnight, because the clock of the server is in UTC."

@@ -11,7 +11,7 @@ from tests.integrations import test_real_clients as real
 from tests.integrations.test_real_clients import cortex
 
 from cortex import settings
-from cortex.importers.private_text import strip_client_text
+from cortex.documents.formats.private_text import strip_client_text
 from cortex.integrations import clients, file_backup, learn_skill
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.mcp.learn_text import compose_learn_text

@@ -8,7 +8,7 @@ import pytest
 from homes import Home
 from test_activity import connect
 
-from cortex.importers.notes import long_sections
+from cortex.documents.formats.notes import long_sections
 
 RECORD = """# 7. Session storage
 

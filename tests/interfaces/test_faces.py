@@ -16,10 +16,10 @@ from tests.mcp import client as mcp
 import cortex
 import nodes
 from cortex.dispatch.catalog import BY_REQUEST, MEMORY_OPERATIONS
-from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
-from cortex.ingest.imports.documents import EndDocuments, ListDocuments
-from cortex.ingest.imports.import_files import ImportFiles
-from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
+from cortex.documents.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
+from cortex.documents.imports.documents import EndDocuments, ListDocuments
+from cortex.documents.imports.import_files import ImportFiles
+from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
 from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
 from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
 from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent

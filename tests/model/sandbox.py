@@ -25,7 +25,7 @@ _RAM_DISK = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 _TIME_LIMITS = (
     "cortex.base.limits.HOOK_SECONDS",
     "cortex.cluster.sync.loop.CONFIRM_SECONDS",
-    "cortex.ingest.following.steps.REFRESH_SECONDS",
+    "cortex.documents.following.steps.REFRESH_SECONDS",
     "cortex.integrations.hooks.unsaved_notes.UNSAVED_SECONDS",
 )
 _ENVIRONMENT = {
@@ -85,8 +85,8 @@ class Sandbox:
         for name in _TIME_LIMITS:
             self._patch.setattr(name, 120)
         # Cortex rereads a file that changed within the last tick of the clock. The sources give theirs exact times.
-        self._patch.setattr("cortex.importers.following.stamps._TICK_NS", 0)
-        self._patch.setattr("cortex.ingest.following.files._CHECKOUT_SECONDS", 0)
+        self._patch.setattr("cortex.documents.watchlist.stamps._TICK_NS", 0)
+        self._patch.setattr("cortex.documents.following.files._CHECKOUT_SECONDS", 0)
         # Deriving a backup's key is slow by design.
         self._patch.setattr(archive, "KDF_PASSES", 1)
         self._patch.setattr(archive, "KDF_MEMORY_BYTES", 1 << 20)

@@ -13,7 +13,7 @@ import apsw
 import openpyxl
 import yaml
 
-from cortex.importers.notes import exported
+from cortex.documents.formats.notes import exported
 from cortex.ledger.fact_fields import FACT_FIELDS
 
 

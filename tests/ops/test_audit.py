@@ -8,8 +8,8 @@ import pytest
 from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Invalid, NotFound
-from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.checks import audit_rules
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts import audit_samples

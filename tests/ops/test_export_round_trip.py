@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cortex.base import ids, limits
-from cortex.importers.records import exported_facts
-from cortex.ingest.imports.import_request import ImportReport
+from cortex.documents.formats.records import exported_facts
+from cortex.documents.imports.import_request import ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
 from cortex.ops.facts.write import NewFact

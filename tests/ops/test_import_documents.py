@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from cortex.importers.notes import links, long_sections
-from cortex.importers.records import record_roles, tables
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.formats.notes import links, long_sections
+from cortex.documents.formats.records import record_roles, tables
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
@@ -60,7 +60,7 @@ def earlier_readers() -> Iterator[None]:
         patch.setattr(record_roles, "read_explanations", lambda *_: {})
         patch.setattr(record_roles, "list_other_cells", lambda _: {})
         patch.setattr(tables, "_mark_totals", iter)
-        patch.setattr("cortex.importers.markup.web_articles.IMPORT_ARTICLE_ELEMENTS_MAX", 0)
+        patch.setattr("cortex.documents.formats.markup.web_articles.IMPORT_ARTICLE_ELEMENTS_MAX", 0)
         yield
 
 
@@ -222,7 +222,7 @@ def test_no_part_of_a_removed_decision_returns(
     path = tmp_path / "adr/0001-commuting.md"
     if was_split:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("cortex.importers.notes.decision_parts.take_records", lambda *_: [])
+            patch.setattr("cortex.documents.formats.notes.decision_parts.take_records", lambda *_: [])
             import_text(memory, path, RECORD)
     import_text(memory, path, RECORD)
     (fact,) = (fact for fact in memory.call(ListFacts()).facts if "ferry" in fact.content)
@@ -244,7 +244,7 @@ def test_remnants_of_a_retracted_decision_end(memory: Memory, tmp_path: Path) ->
     memory.call(RetractFact(id=fact.id))
     kept = list_current(memory)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cortex.importers.notes.decision_parts.take_records", lambda *_: [])
+        patch.setattr("cortex.documents.formats.notes.decision_parts.take_records", lambda *_: [])
         import_text(memory, path, RECORD)
     assert list_current(memory) != kept
 

@@ -12,9 +12,9 @@ import openpyxl
 import pytest
 
 from cortex.base import limits
-from cortex.importers.sources import archives
-from cortex.ingest import privacy
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents import privacy
+from cortex.documents.formats.sources import archives
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.graph import ListEntities
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ReviseFact

@@ -12,7 +12,7 @@ from format_writers import WRITERS, Note
 
 from cortex.base import limits
 from cortex.base.system.files import read_start
-from cortex.importers import files, readers
+from cortex.documents.formats import files, readers
 from sampling import mark_cases
 
 ADDRESS_SPACE_KIB = 2_000_000

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import ForgetFact, ReviseFact
 from memory_harness import Memory

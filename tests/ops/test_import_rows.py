@@ -10,9 +10,9 @@ import openpyxl
 import pytest
 import yaml
 
-from cortex.importers.records import record_roles, surveys
-from cortex.importers.records.similar_rows import RowSurvey
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.formats.records import record_roles, surveys
+from cortex.documents.formats.records.similar_rows import RowSurvey
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import cortex
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts

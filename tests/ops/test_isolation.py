@@ -23,12 +23,12 @@ from hypothesis import strategies as st
 
 from cortex.base import limits, times
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
+from cortex.documents.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
+from cortex.documents.imports.documents import EndDocuments, FollowedEntry, ListDocuments
+from cortex.documents.imports.import_files import ImportFiles
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
 from cortex.errors import CortexError
-from cortex.ingest.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
-from cortex.ingest.imports.documents import EndDocuments, FollowedEntry, ListDocuments
-from cortex.ingest.imports.import_files import ImportFiles
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
 from cortex.memory.activity.events import FactRef, RecordedEvent
 from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.gate.project_access import ProjectAccess

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.model import Fact
 from cortex.ops.facts.read import ListFacts

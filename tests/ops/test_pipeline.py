@@ -16,7 +16,7 @@ import cortex
 from cortex.client import server_backend
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.dispatch.routing import load_route
-from cortex.ingest.following import steps as following_steps
+from cortex.documents.following import steps as following_steps
 from cortex.ops.client.responses import decode_error
 from cortex.ops.operation import ClientStep, Declaration, FollowingStep, Operation, RepositoryStep, RouteName
 from cortex.repository import steps as repository_steps

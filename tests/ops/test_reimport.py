@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from cortex.base import limits
-from cortex.ingest.imports.documents import EndDocuments, ListDocuments
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+from cortex.documents.imports.documents import EndDocuments, ListDocuments
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.model import Fact
 from cortex.ops.facts.audit import AuditFacts

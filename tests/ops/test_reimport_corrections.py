@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.ops.facts.read import ListFacts, ReadHistory
 from cortex.ops.facts.write import ReviseFact
 

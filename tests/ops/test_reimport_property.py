@@ -10,10 +10,10 @@ import pytest
 from format_writers import WRITERS, Note, list_exported
 
 from cortex.base import limits
+from cortex.documents.formats import readers
+from cortex.documents.imports import import_file
+from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.errors import NotFound
-from cortex.importers import readers
-from cortex.ingest.imports import import_file
-from cortex.ingest.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.ops.facts.pin import PinFact
 from cortex.ops.facts.read import ListFacts, ReadHistory

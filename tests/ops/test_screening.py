@@ -12,8 +12,8 @@ from tests.conftest import MemoryFactory
 
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import Match
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Sensitive
-from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ledger.fact_fields import list_fields_of_type
 from cortex.ops.agents.agents import AddAgent
 from cortex.ops.facts.audit import AuditFacts

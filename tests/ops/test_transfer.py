@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 
 from cortex.base import limits
+from cortex.documents.imports.documents import EndDocuments, ListDocuments
+from cortex.documents.imports.import_files import FileImported, ImportFiles, ImportReport
 from cortex.errors import Conflict, Invalid
-from cortex.ingest.imports.documents import EndDocuments, ListDocuments
-from cortex.ingest.imports.import_files import FileImported, ImportFiles, ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact

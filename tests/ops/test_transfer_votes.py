@@ -19,8 +19,8 @@ import forked
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.ids import uuid8
-from cortex.ingest.imports.import_cortex4_votes import TrustImported
-from cortex.ingest.imports.import_files import FileImported, ImportFiles
+from cortex.documents.imports.import_cortex4_votes import TrustImported
+from cortex.documents.imports.import_files import FileImported, ImportFiles
 from cortex.ops.agents.signing import read_admin_key
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.facts.write import RetractFact, ReviseFact
@@ -395,8 +395,8 @@ import os, signal, sys
 from pathlib import Path
 from cortex.base import limits
 from cortex.ops.journal import LocalJournal
-from cortex.ingest.imports import import_cortex4_votes
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports import import_cortex4_votes
+from cortex.documents.imports.import_files import ImportFiles
 from memory_harness import Clock, Memory
 limits.VOTES_BATCH_MAX = import_cortex4_votes.IMPORT_OLD_AGENTS_BATCH = 2
 left, order = {stop_at}, LocalJournal.commit_events

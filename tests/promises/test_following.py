@@ -9,7 +9,7 @@ from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate, run_git
 
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.importers.conflict_copies import is_conflict_copy
+from cortex.documents.formats.conflict_copies import is_conflict_copy
 from nodes import run_server
 
 OLD = "The build needs Node 18."
@@ -117,7 +117,7 @@ def test_fetch_in_a_linked_worktree_counts(ana: Teammate, ben: Teammate) -> None
 def test_remote_renames_its_default_branch(
     team: Team, ana: Teammate, ben: Teammate, monkeypatch: pytest.MonkeyPatch, name: str, prune: str
 ) -> None:
-    monkeypatch.setattr("cortex.importers.following.checkouts._locate_local_remote", lambda *_: None)
+    monkeypatch.setattr("cortex.documents.watchlist.checkouts._locate_local_remote", lambda *_: None)
     ben.run(*FOLDER)
     ben.run("share", "--follow")
     run_git(team.remote, "branch", "-m", "main", name)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import cortex
-from cortex.ingest.imports import document_updates
+from cortex.documents.imports import document_updates
 
 ILL = "Orlo is ill today."
 TEXT = f"{ILL} The office opens at 8."

@@ -27,9 +27,9 @@ from cortex.base import times
 from cortex.base.system import git_program
 from cortex.cli import terminal
 from cortex.client.private_app import NodeApp
-from cortex.importers.following.sources import SourceState
-from cortex.ingest import privacy
-from cortex.ingest.following import sharing
+from cortex.documents import privacy
+from cortex.documents.following import sharing
+from cortex.documents.watchlist.sources import SourceState
 from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
 from cortex.ops.facts.write import StoreFact
 from cortex.ops.sync.hub import apply_hub_settings

@@ -14,7 +14,7 @@ from tests.promises.test_histories import ILL, import_office, import_text, list_
 
 import cortex
 from cortex.base import times
-from cortex.importers.following import check
+from cortex.documents.watchlist import check
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.facts import file_parts
 

@@ -11,7 +11,7 @@ import pytest
 from writing_child import IMPORT_LINES, application, write_until_killed
 
 from child_process import Child
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.ops.ledger.ledger import VerifyLedger
 from sampling import examples
 

@@ -16,7 +16,7 @@ import apsw
 from cortex import settings
 from cortex.app import App, create_app
 from cortex.db.database import Database
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.ops.context import Caller
 from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from cortex.base import times
-from cortex.ingest.imports.import_request import ImportFiles
+from cortex.documents.imports.import_request import ImportFiles
 from cortex.integrations.clients import get_agent_name
 from cortex.memory.activity import keeping
 from cortex.memory.activity.client_names import identify_client

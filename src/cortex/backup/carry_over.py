@@ -24,10 +24,10 @@ from cortex.base.system import random_bytes
 from cortex.base.user_projects import is_user_project
 from cortex.db import separators
 from cortex.db.connect import Tx, query_value
+from cortex.documents.entries import statements
+from cortex.documents.imports.import_changes import FileChangesImported, ImportedChange
+from cortex.documents.notes.changes import find_note_text
 from cortex.errors import CortexError
-from cortex.ingest.imports import statements
-from cortex.ingest.imports.import_changes import FileChangesImported, ImportedChange
-from cortex.ingest.notes.changes import find_note_text
 from cortex.ledger import chain
 from cortex.ledger.mark_entries import REWOUND
 from cortex.ledger.node_key import NodeKey

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from cortex.backup.sides import Side, Version, list_revisions, list_unretracted, read_version, select_ids
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
-from cortex.ingest.imports import statements
+from cortex.documents.entries import statements
 from cortex.ledger.mark_entries import CONTINUED_BY
 from cortex.memory.facts import file_parts, lookup, team
 from cortex.memory.gate.audience import find_first_writer

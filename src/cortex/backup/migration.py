@@ -18,9 +18,9 @@ from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect, is_writable, query_value, refuse_taken_over
 from cortex.db.cortex4_file import is_cortex4
 from cortex.db.sqlite_errors import translate
+from cortex.documents.formats.cortex4 import facts as cortex4_facts
+from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import Unavailable
-from cortex.importers.cortex4 import facts as cortex4_facts
-from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.memory.projects import private_record
 from cortex.settings import Settings, get_default_project
 

@@ -12,8 +12,8 @@ from cortex.backup.later_changes import LaterChanges
 from cortex.backup.staging import Staging
 from cortex.base.system import file_lock
 from cortex.db.connect import query_value
-from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
+from cortex.documents.watchlist import check, sources
+from cortex.documents.watchlist.sources import FollowedFile, FollowedSource, SourceState
 from cortex.settings import Settings, state_files
 from cortex.settings.connections import apply_connection, list_connections
 

@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from cortex.base import fences
 from cortex.checking.failed_commands import ERROR_WORD, list_words, split_steps
-from cortex.importers import discovery, rule_imports
-from cortex.importers.private_text import split_private
+from cortex.documents.formats import discovery, rule_imports
+from cortex.documents.formats.private_text import split_private
 from cortex.settings.document_naming import build_naming_context
 
 # A word that starts like this is a comment or a placeholder, and ends the literal part of a command.

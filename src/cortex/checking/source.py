@@ -14,12 +14,12 @@ from cortex.base.quoting import blank_hidden, flatten
 from cortex.base.sensitive import credentials, personal, private_tags
 from cortex.base.sensitive.match import Match
 from cortex.base.sensitive.secret_files import is_secret_file
+from cortex.documents.formats.decoding import find_unicode_codec
+from cortex.documents.watchlist import checkouts
 from cortex.errors import NotFound, TooLarge, Unavailable
 from cortex.git.git_layout import GitFolders
 from cortex.git.model import LINK
 from cortex.git.program import Git
-from cortex.importers.decoding import find_unicode_codec
-from cortex.importers.following import checkouts
 from cortex.memory.checks.check_results import Evidence
 from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.repository import branch

@@ -39,7 +39,7 @@ from cortex.settings.project_detection import USER
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
-    from cortex.ingest.imports.import_files import ImportFiles, ImportReport
+    from cortex.documents.imports.import_files import ImportFiles, ImportReport
     from cortex.memory.recall.briefings import Briefing
     from cortex.ops.facts.read import FactPage
     from cortex.ops.node.people_adding import AddedPerson

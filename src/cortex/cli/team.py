@@ -17,14 +17,14 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.cli import exit_codes, terminal
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.client.following import open_access
+from cortex.documents.following import sharing as shared_memory
+from cortex.documents.team import clone, refresh, sharing
+from cortex.documents.team.model import TEAM_SHARE_MAX, TeamUpdate
+from cortex.documents.team.sharing import SharedFiles
+from cortex.documents.watchlist import sources
+from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import CortexError, Forbidden, NotFound, TooLarge
 from cortex.git.program import Git
-from cortex.importers.following import sources
-from cortex.importers.following.sources import FollowedSource
-from cortex.ingest.following import sharing as shared_memory
-from cortex.ingest.team import clone, refresh, sharing
-from cortex.ingest.team.model import TEAM_SHARE_MAX, TeamUpdate
-from cortex.ingest.team.sharing import SharedFiles
 from cortex.integrations.hooks import team_offer
 from cortex.integrations.hooks.events import bind_folder
 from cortex.memory.facts.team import TEAM_FOLDER

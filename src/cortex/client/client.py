@@ -33,10 +33,10 @@ from cortex.client.server_backend import ServerBackend
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
+from cortex.documents import renames
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.watchlist import sources
 from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, Unavailable
-from cortex.importers.following import sources
-from cortex.importers.sources.collect import SourceFile
-from cortex.ingest import renames
 from cortex.memory.projects import private_record, project_aliases
 from cortex.ops import file_fields
 from cortex.ops.calls import add_notes

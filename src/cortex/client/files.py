@@ -15,8 +15,8 @@ from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
+from cortex.documents.formats.sources.collect import SourceFile
 from cortex.errors import Invalid, Unavailable
-from cortex.importers.sources.collect import SourceFile
 from cortex.ops import file_fields
 from cortex.ops.operation import Operation
 from cortex.server.multipart import ANSWER, BLAME, REQUEST, STREAM, BodyPart, MultipartReader, MultipartWriter, Sink

@@ -7,7 +7,7 @@ from pathlib import Path
 from cortex.base.system.agent_shell import find_shell_agent
 from cortex.client.opening import open_routed_app
 from cortex.dispatch.confinement import act_as_agent
-from cortex.ingest.imports.memory_access import MemoryAccess
+from cortex.documents.imports.memory_access import MemoryAccess
 from cortex.settings import Settings
 
 

@@ -11,15 +11,14 @@ import apsw
 from cortex.base import times
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
+from cortex.documents.entries import sentences, statements
+from cortex.documents.formats import readers
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.imports.dismissed_copies import list_dismissed_sentences
+from cortex.documents.imports.import_request import FileImported, ImportFiles
 from cortex.errors import CortexError
-from cortex.importers import readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
-from cortex.importers.sources.collect import SourceFile
-from cortex.ingest import sentences
-from cortex.ingest.imports import statements
-from cortex.ingest.imports.dismissed_copies import list_dismissed_sentences
-from cortex.ingest.imports.import_request import FileImported, ImportFiles
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.erasure.forgotten_lines import ForgottenLines

@@ -17,12 +17,12 @@ from cortex.base.system import files
 from cortex.base.system.invocation import get_current_folder
 from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
 from cortex.client.screened_uploads import screen_file
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.imports.documents import EndDocuments, list_all
+from cortex.documents.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
+from cortex.documents.imports.memory_access import run_import
+from cortex.documents.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.errors import CortexError, Invalid
-from cortex.importers.sources.collect import SourceFile
-from cortex.ingest.imports.documents import EndDocuments, list_all
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
-from cortex.ingest.imports.memory_access import run_import
-from cortex.ingest.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.memory.projects import private_record
 from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming

@@ -5,13 +5,13 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.documents.formats import files, readers
+from cortex.documents.formats.items import Item, ReadOptions, Skip
+from cortex.documents.formats.notes import exported, markdown
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.documents.imports.import_screening import choose_format
 from cortex.errors import CortexError, Forbidden
-from cortex.importers import files, readers
-from cortex.importers.items import Item, ReadOptions, Skip
-from cortex.importers.notes import exported, markdown
-from cortex.importers.sources.collect import SourceFile
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, report_unread
-from cortex.ingest.imports.import_screening import choose_format
 from cortex.settings import Settings, holds_projects
 
 _HINT = (

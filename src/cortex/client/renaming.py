@@ -8,9 +8,9 @@ from msgspec import structs
 
 from cortex.db.connect import connect_reader
 from cortex.dispatch.pipeline import run_pipeline
+from cortex.documents.renames import follow_server_renames
+from cortex.documents.watchlist import sources
 from cortex.errors import Conflict, CortexError, Invalid
-from cortex.importers.following import sources
-from cortex.ingest.renames import follow_server_renames
 from cortex.memory.facts import spellings
 from cortex.memory.projects import private_record
 from cortex.ops.calls import Backend

@@ -12,12 +12,12 @@ from cortex.base import outgoing
 from cortex.base.sensitive import private_tags
 from cortex.base.sensitive.match import is_withheld
 from cortex.base.sensitive.secret_text import is_distinctive
+from cortex.documents.formats import decoding, file_kinds, files, readers
+from cortex.documents.formats.items import Item
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.imports.import_request import ImportFiles
+from cortex.documents.imports.import_screening import choose_format
 from cortex.errors import CortexError, Sensitive
-from cortex.importers import decoding, file_kinds, files, readers
-from cortex.importers.items import Item
-from cortex.importers.sources.collect import SourceFile
-from cortex.ingest.imports.import_request import ImportFiles
-from cortex.ingest.imports.import_screening import choose_format
 from cortex.memory.facts import fact_secrets
 from cortex.ops import refuse_secrets
 

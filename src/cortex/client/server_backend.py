@@ -16,8 +16,8 @@ from cortex.base.progress import Progress
 from cortex.base.request_base import Request
 from cortex.client.files import Emit
 from cortex.dispatch.catalog import BY_REQUEST
+from cortex.documents.formats.sources.collect import SourceFile
 from cortex.errors import Forbidden
-from cortex.importers.sources.collect import SourceFile
 from cortex.memory.projects import private_record
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import ClientStep, Operation
@@ -25,7 +25,7 @@ from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
     from cortex.client.history.checking import HistoryClient
-    from cortex.ingest.imports.import_request import ImportFiles, ImportReport
+    from cortex.documents.imports.import_request import ImportFiles, ImportReport
     from cortex.ledger.findings import Verification
     from cortex.ops.activity.model import Activity, ListActivity
     from cortex.ops.episodes.messages import EpisodeList, ListEpisodes

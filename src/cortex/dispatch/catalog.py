@@ -22,7 +22,7 @@ CODE_OPERATIONS = PartSlot[tuple[Operation, ...]]("operations")
 
 # Requests whose operation is in another module. A hook may be waiting for it, so the other operations are not loaded.
 _DECLARED_IN = {
-    "cortex.ingest.imports.import_request": "cortex.ingest.imports.import_files",
+    "cortex.documents.imports.import_request": "cortex.documents.imports.import_files",
     "cortex.ops.erasure.requests": "cortex.ops.erasure.operations",
     "cortex.ops.users.chains": "cortex.ops.users.operations",
     "cortex.ops.users.requests": "cortex.ops.users.operations",

@@ -54,7 +54,7 @@ class LocalBackend:
     async def follow_renames(self, project: str) -> None:
         if not (self._ctx.database.try_read_cached(projects.has_renames) and self.has_private()):
             return
-        from cortex.ingest import renames  # few memories have a renamed project
+        from cortex.documents import renames  # few memories have a renamed project
 
         try:
             await renames.follow_local_renames(self._ctx)

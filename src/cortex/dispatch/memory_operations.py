@@ -1,8 +1,8 @@
 """All operations except those of code memory, in the order used for help, tools and routes."""
 
-from cortex.ingest.following import import_counts
-from cortex.ingest.imports import documents, import_files
-from cortex.ingest.team import operations as team
+from cortex.documents.following import import_counts
+from cortex.documents.imports import documents, import_files
+from cortex.documents.team import operations as team
 from cortex.learning import operations as learning
 from cortex.ops.activity import operations as activity
 from cortex.ops.agents import operations as agents

@@ -8,8 +8,8 @@ from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, asks_for_private, get_project, has_project
 from cortex.dispatch.local_backend import LocalBackend
+from cortex.documents.imports.import_request import ImportFiles
 from cortex.errors import Corrupt, CortexError
-from cortex.ingest.imports.import_request import ImportFiles
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.projects import private_damage

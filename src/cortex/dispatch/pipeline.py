@@ -98,7 +98,7 @@ def follow_files[R: Struct](call: OperationCall, request: Request[R]) -> Awaitab
         return call.proceed(request)
     if not (request.needs_following() or may_follow_files(call.backend.settings)):
         return call.proceed(request)
-    from cortex.ingest.following import steps
+    from cortex.documents.following import steps
 
     return steps.run_step(call, step, request)
 

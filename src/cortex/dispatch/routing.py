@@ -88,13 +88,13 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
         case "doctor":
             from cortex.ops.node.private_routes import diagnose as route
         case "import":
-            from cortex.ingest.imports.private_documents import import_files as route
+            from cortex.documents.imports.private_documents import import_files as route
         case "list_documents":
-            from cortex.ingest.imports.private_documents import list_documents as route
+            from cortex.documents.imports.private_documents import list_documents as route
         case "end_documents":
-            from cortex.ingest.imports.private_documents import end_documents as route
+            from cortex.documents.imports.private_documents import end_documents as route
         case "team_links":
-            from cortex.ingest.team.operations import route_links as route
+            from cortex.documents.team.operations import route_links as route
         case _:
             assert_never(name)
     return route

@@ -1,6 +1,6 @@
 """The check that keeps a model from hiding a fact that a person or a team stands behind."""
 
-from cortex.ingest.team.model import ReadTeamMemory
+from cortex.documents.team.model import ReadTeamMemory
 from cortex.learning.target import LearnTarget
 from cortex.memory.learned import protection
 from cortex.memory.model import Fact

@@ -10,7 +10,7 @@ PIN = f"{PREFIX}01"  #: A pin
 DECISION = f"{PREFIX}02"  #: A decision in the review
 PROPOSAL = f"{PREFIX}03"  #: A proposed decision
 UNDO_STEP = f"{PREFIX}04"  #: A step that undoes a decision
-# The marks of team memory (`ingest/team/DESIGN.md`).
+# The marks of team memory (`documents/team/DESIGN.md`).
 TEAM_LINK = f"{PREFIX}05"  #: The link from a fact to its team file
 TEAM_VERSION = f"{PREFIX}06"  #: The last commit whose team files were read
 # The links of a statement's history (`memory/versions/histories.py`). Only a private database has those of a share.
@@ -33,7 +33,7 @@ PIN_EXPORT_KEY = "cortex.pinned"
 REVIEW_EXPORT_KEY = "cortex.review"
 # The `meta` key of a revision in which a file overruled a person's correction. It holds that revision's number.
 OVERRULES_KEY = "cortex.overrules"
-# The marks of a fact from a file (`ingest/DESIGN.md`).
+# The marks of a fact from a file (`documents/DESIGN.md`).
 RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
 FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported from a published commit

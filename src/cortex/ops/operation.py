@@ -170,7 +170,7 @@ class Steps(Struct, frozen=True, kw_only=True):
     joins_prompts: bool = False
     # The step of `repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
-    # The step of `ingest/following/steps` that keeps followed files up to date.
+    # The step of `documents/following/steps` that keeps followed files up to date.
     following: FollowingStep | None = None  # `Operation.following` adds the default
     # How it removes facts, if it does.
     removes: Literal["erase", "retract"] | None = None

@@ -16,7 +16,7 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:
-    from cortex.importers.items import Item
+    from cortex.documents.formats.items import Item
 
 
 AllowSecret = Annotated[bool, Meta(description="Store it even if it appears to contain a secret.")]

@@ -24,9 +24,9 @@ from cortex.db.connect import query_integer, query_value
 from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
+from cortex.documents.imports.import_files import note_pending
+from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable, make_closed_error
-from cortex.ingest.imports.import_files import note_pending
-from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
 from cortex.memory.learned.queue import LearningQueue, Rows
 from cortex.memory.runtime.answer_cache import AnswerCache

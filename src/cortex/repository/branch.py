@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.base.system import files
+from cortex.documents.watchlist import checkouts
 from cortex.git.program import Git
-from cortex.importers.following import checkouts
 from cortex.repository.removals import stamp_path
 
 COMMITS_MAX = 5_000

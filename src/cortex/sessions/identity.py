@@ -1,8 +1,8 @@
 """The identity of a turn, which is the same in every copy of its transcript."""
 
 from cortex.base import ids, times
+from cortex.documents.formats import private_text
 from cortex.errors import Invalid
-from cortex.importers import private_text
 from cortex.memory.sessions import captured
 from cortex.sessions.transcripts.model import ParsedSession, Prompt
 from cortex.sessions.withdrawn import read_database

@@ -9,14 +9,14 @@ from msgspec import structs
 
 from cortex import settings
 from cortex.base.system.invocation import get_current_folder
+from cortex.documents.formats import private_text
+from cortex.documents.formats.chats import codex_history, turns
+from cortex.documents.formats.chats.turns import ChatThread, ChatTurn
+from cortex.documents.formats.dates import DateReader
+from cortex.documents.formats.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
+from cortex.documents.formats.json_fields import Line
+from cortex.documents.formats.records import json_records
 from cortex.errors import Invalid
-from cortex.importers import private_text
-from cortex.importers.chats import codex_history, turns
-from cortex.importers.chats.turns import ChatThread, ChatTurn
-from cortex.importers.dates import DateReader
-from cortex.importers.items import Entry, Passage, ReadOptions, Skip, SkippedEntry
-from cortex.importers.json_fields import Line
-from cortex.importers.records import json_records
 from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session

@@ -8,9 +8,9 @@ from typing import NamedTuple, Protocol
 from msgspec import structs
 
 from cortex.base.sensitive.private_tags import has_unmatched_tag
+from cortex.documents.formats.json_fields import Line
+from cortex.documents.formats.private_text import compute_checksum, split_private
 from cortex.errors import CortexError
-from cortex.importers.json_fields import Line
-from cortex.importers.private_text import compute_checksum, split_private
 from cortex.memory.erasure.forgotten_phrases import mask_value
 from cortex.memory.sessions import recent_sessions
 from cortex.memory.sessions.recent_sessions import RecentSession

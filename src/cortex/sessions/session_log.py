@@ -6,14 +6,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cortex.base import times
-from cortex.errors import Invalid
-from cortex.importers.json_fields import get_text, list_texts
-from cortex.importers.private_text import (
+from cortex.documents.formats.json_fields import get_text, list_texts
+from cortex.documents.formats.private_text import (
     is_interruption,
     read_command_name,
     split_private,
     strip_client_text,
 )
+from cortex.errors import Invalid
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.clients.adapter import CLIENT_MESSAGES
 from cortex.sessions.transcripts.model import (

@@ -12,7 +12,7 @@ from msgspec import Struct
 from cortex.base import token_count
 from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
-from cortex.importers.private_text import strip_wrappers
+from cortex.documents.formats.private_text import strip_wrappers
 from cortex.memory.prompts import terms
 from cortex.memory.sessions import kept_sessions, session_turns
 from cortex.memory.sessions.kept_sessions import (

@@ -3,7 +3,7 @@
 from msgspec import Struct
 
 from cortex.base.sensitive.secret_text import remove_sensitive
-from cortex.importers import private_text
+from cortex.documents.formats import private_text
 from cortex.memory.sessions import turns
 from cortex.memory.sessions.turns import TurnText
 from cortex.sessions import identity

@@ -8,7 +8,7 @@ from cortex.base import fences
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.secret_text import shorten
 from cortex.base.sentences import split_sentences
-from cortex.importers.private_text import strip_wrappers
+from cortex.documents.formats.private_text import strip_wrappers
 from cortex.memory.prompts import terms
 from cortex.memory.sessions.kept_sessions import TITLE_CHARS
 from cortex.sessions.transcripts.outcomes import extract_prose

@@ -5,7 +5,7 @@ import pytest
 from cortex import backup as maintenance
 from cortex import requests as ask
 from cortex.base.progress import ignore_progress
-from cortex.ingest.imports.import_request import ImportFiles
+from cortex.documents.imports.import_request import ImportFiles
 from cortex.ops.facts.write import ForgetFact, RetractFact
 from cortex.ops.node.api_keys import RevokeKey
 from cortex.ops.node.database_file import Backup

@@ -11,9 +11,9 @@ from tests.votes.test_disputed_facts import dispute_together
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 from cortex import requests as r
+from cortex.documents.team.files import TeamFile
+from cortex.documents.team.model import UpdateTeamMemory
 from cortex.errors import Forbidden
-from cortex.ingest.team.files import TeamFile
-from cortex.ingest.team.model import UpdateTeamMemory
 from cortex.memory.sessions.captured import ORIGIN_KEY
 from label_texts import DIFFERS_FROM_FILE
 

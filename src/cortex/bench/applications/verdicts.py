@@ -15,9 +15,9 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.bench import input_fields
 from cortex.bench.retrieval.collection import quote_name
+from cortex.documents.formats import files
+from cortex.documents.formats.records import csv_notes
 from cortex.errors import Invalid
-from cortex.importers import files
-from cortex.importers.records import csv_notes
 
 _HINT = "docs/reference/accuracy.md describes the files under 'Score your own reader'"
 _Z_95 = 1.96

@@ -8,7 +8,7 @@ from pathlib import Path
 from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.ingest.imports.import_files import ImportFiles
+from cortex.documents.imports.import_files import ImportFiles
 
 _NOTES = 1_000
 _QUICK_NOTES = 10

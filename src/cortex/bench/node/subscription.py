@@ -10,8 +10,8 @@ from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.node import node_process
 from cortex.bench.task import Task
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Unavailable
-from cortex.ingest.imports.import_files import ImportFiles
 from cortex.ops.node.api_keys import CreateKey
 from cortex.ops.subscriptions.operations import Subscribe
 

@@ -10,8 +10,8 @@ from msgspec import Struct
 from cortex.base import quoting, surrogates
 from cortex.base.system import files
 from cortex.bench import input_fields
+from cortex.documents.formats import decoding
 from cortex.errors import Invalid
-from cortex.importers import decoding
 
 QUESTIONS_MAX = 1_000
 FILE_BYTES_MAX = 16 << 20

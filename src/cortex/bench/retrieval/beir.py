@@ -7,7 +7,7 @@ from typing import Any
 
 from cortex.base import limits
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, decode_json, quote_name, to_text
-from cortex.importers import files
+from cortex.documents.formats import files
 
 FORM = "BEIR"
 CORPUS = "corpus.jsonl"

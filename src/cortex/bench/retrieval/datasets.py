@@ -8,8 +8,8 @@ from typing import Any
 from cortex.base import limits
 from cortex.bench.retrieval import beir, jsonl, locomo
 from cortex.bench.retrieval.collection import Collection, Intake, decode_json
+from cortex.documents.formats import files
 from cortex.errors import Invalid
-from cortex.importers import files
 
 _AT_BYTE = re.compile(r"byte ([0-9]+)")
 

@@ -14,10 +14,10 @@ from msgspec import Meta, Struct, structs
 
 from cortex.base import times
 from cortex.bench.retrieval.collection import Collection, Document, Intake, Question, is_readable, quote_name, to_text
+from cortex.documents.formats import files
+from cortex.documents.formats.items import Skip
+from cortex.documents.formats.records import json_records
 from cortex.errors import Invalid
-from cortex.importers import files
-from cortex.importers.items import Skip
-from cortex.importers.records import json_records
 
 FORM = "LongMemEval"
 _ABSTENTION = "_abs"

@@ -23,8 +23,8 @@ from cortex.bench.sessions.sources import RecordedSession
 from cortex.bench.sessions.timeline import Timeline, move_transcript
 from cortex.bench.steps import Options, make_temporary_folder
 from cortex.bench.task import Task
+from cortex.documents.formats.private_text import PrivateWords, split_private
 from cortex.errors import Invalid, Unavailable
-from cortex.importers.private_text import PrivateWords, split_private
 
 BENCH_REPLAY_SECONDS = 12 * 3_600
 

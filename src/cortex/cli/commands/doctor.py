@@ -21,8 +21,8 @@ from cortex.cli.run import call_operation, is_new_memory, print_result
 from cortex.cli.status import list_connection_faults
 from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
+from cortex.documents.following.listing import diagnose_followed
 from cortex.errors import CortexError
-from cortex.ingest.following.listing import diagnose_followed
 from cortex.integrations import clients, config_paths, find_installed, launcher, self_test
 from cortex.integrations.find_installed import Found, InstalledEntry, TestableCommand
 from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue

@@ -14,8 +14,8 @@ from cortex.cli.commands.maintenance import read_passphrase
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project, print_result
+from cortex.documents.imports.import_request import ImportFiles
 from cortex.errors import Invalid
-from cortex.ingest.imports.import_request import ImportFiles
 from cortex.ops.transfer.export import ExportFacts
 
 

@@ -8,8 +8,8 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.load_settings import load
 from cortex.cli.run import USER_ID_HINT, call_operation, print_result
+from cortex.documents.formats.records.exported_facts import CSV_HEADER
 from cortex.errors import Invalid, NotFound
-from cortex.importers.records.exported_facts import CSV_HEADER
 from cortex.ops.transfer import export
 from cortex.ops.transfer.export import ExportFacts, ExportReport
 from cortex.ops.users.operations import export_all

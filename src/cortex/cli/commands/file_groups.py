@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Collection
 
 from cortex.base.plurals import format_count
-from cortex.importers.note_paths import list_folders
+from cortex.documents.formats.note_paths import list_folders
 
 # A folder with more files than this is shown as one.
 FOLDER_FILES_SHOWN = 5

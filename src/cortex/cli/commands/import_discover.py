@@ -26,17 +26,17 @@ from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, note_team_memory, print_result
 from cortex.cli.terminal import one_line
 from cortex.db.connect import connect_reader
+from cortex.documents import privacy
+from cortex.documents.following.source_run import SourceRun
+from cortex.documents.formats import discovery
+from cortex.documents.formats.discovery import Discovered
+from cortex.documents.formats.sources.folders import SkippedFile
+from cortex.documents.imports.documents import EndDocuments, ImportedDocument, ListDocuments
+from cortex.documents.imports.import_files import postpone_embedding
+from cortex.documents.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
+from cortex.documents.imports.import_sources import sum_reports
+from cortex.documents.imports.renamed_folders import build_folder_naming
 from cortex.errors import CortexError, Forbidden, Invalid
-from cortex.importers import discovery
-from cortex.importers.discovery import Discovered
-from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest import privacy
-from cortex.ingest.following.source_run import SourceRun
-from cortex.ingest.imports.documents import EndDocuments, ImportedDocument, ListDocuments
-from cortex.ingest.imports.import_files import postpone_embedding
-from cortex.ingest.imports.import_request import FileImported, ImportFiles, ImportReport, report_unread
-from cortex.ingest.imports.import_sources import sum_reports
-from cortex.ingest.imports.renamed_folders import build_folder_naming
 from cortex.integrations import past_sessions
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import LOCATION_BUSY_MS

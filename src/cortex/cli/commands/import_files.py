@@ -11,7 +11,7 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
 
 if TYPE_CHECKING:
-    from cortex.ingest.imports.import_request import ImportFiles
+    from cortex.documents.imports.import_request import ImportFiles
 
 _FLAGS_META_KEY = "cortex.discover"
 _OPTIONS = {

@@ -14,11 +14,11 @@ from cortex.cli.commands import watch_files
 from cortex.cli.load_settings import load
 from cortex.cli.output import imports
 from cortex.cli.run import call_operation, follow_project, print_result
+from cortex.documents.formats.sources.collect import STANDARD_INPUT
+from cortex.documents.formats.sources.folders import FolderListing
+from cortex.documents.imports.import_request import ImportFiles
+from cortex.documents.imports.import_sources import sum_reports
 from cortex.errors import Invalid
-from cortex.importers.sources.collect import STANDARD_INPUT
-from cortex.importers.sources.folders import FolderListing
-from cortex.ingest.imports.import_request import ImportFiles
-from cortex.ingest.imports.import_sources import sum_reports
 
 IMPORT_PLAN_FILES = 200
 IMPORT_PLAN_BYTES = 20 << 20
@@ -45,7 +45,7 @@ def confirm_plan(paths: Sequence[str], *, ask: bool) -> bool:
 
 def watch_paths(request: ImportFiles, options: Globals) -> int:
     """Import files and folders, then import their changes until the process is stopped."""
-    from cortex.ingest.following.files import stands_alone  # other imports do not need this module
+    from cortex.documents.following.files import stands_alone  # other imports do not need this module
 
     if request.dry_run or request.name or not STANDARD_INPUT.isdisjoint(request.paths):
         raise Invalid("cannot combine --watch with standard input, --name or --dry-run", "omit one of them")

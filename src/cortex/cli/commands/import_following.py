@@ -10,17 +10,17 @@ from msgspec import structs
 
 from cortex.app import get_default_actor
 from cortex.client.following import open_access
+from cortex.documents.following import destinations, moves, shared_versions, sharing, starting
+from cortex.documents.following.files import EXPORT_REFUSAL, is_export
+from cortex.documents.following.source_run import SourceRun
+from cortex.documents.formats.discovery import NOTES_KIND, Discovered
+from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.formats.sources.folders import SkippedFile
+from cortex.documents.imports.import_request import ImportFiles, ImportReport
+from cortex.documents.imports.memory_access import MemoryAccess
+from cortex.documents.watchlist import checkouts, sources
+from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import Forbidden
-from cortex.importers.discovery import NOTES_KIND, Discovered
-from cortex.importers.following import checkouts, sources
-from cortex.importers.following.sources import FollowedSource
-from cortex.importers.sources.collect import SourceFile
-from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.following import destinations, moves, shared_versions, sharing, starting
-from cortex.ingest.following.files import EXPORT_REFUSAL, is_export
-from cortex.ingest.following.source_run import SourceRun
-from cortex.ingest.imports.import_request import ImportFiles, ImportReport
-from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings, document_naming
 from cortex.settings.connections import bind_settings
@@ -145,7 +145,7 @@ class DiscoveredSources:
                 continue
             if (source.project, Path(source.path).resolve()) not in folders:
                 continue
-            from cortex.ingest.notes import MemoryFolder  # few memories have such a folder
+            from cortex.documents.notes import MemoryFolder  # few memories have such a folder
             from cortex.integrations.hooks import save_private, save_queue
 
             folder = MemoryFolder(source.actor, source.path)

@@ -12,11 +12,11 @@ from cortex.base.plurals import format_count
 from cortex.base.sensitive import credentials
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli.terminal import one_line
-from cortex.importers import discovery, note_paths, rule_imports
-from cortex.importers.discovery import Discovered
-from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest import privacy
-from cortex.ingest.following import listing
+from cortex.documents import privacy
+from cortex.documents.following import listing
+from cortex.documents.formats import discovery, note_paths, rule_imports
+from cortex.documents.formats.discovery import Discovered
+from cortex.documents.formats.sources.folders import SkippedFile
 from cortex.settings import Settings, project_detection
 from cortex.settings.connections import bind_settings
 from cortex.settings.document_naming import NamingContext, escape_name

@@ -14,18 +14,18 @@ from cortex.cli.click_classes import Globals
 from cortex.cli.load_settings import load
 from cortex.cli.run import follow_project, print_result
 from cortex.client.following import open_access
+from cortex.documents import git_origins
+from cortex.documents.following import adoption
+from cortex.documents.following.import_counts import ReadFollowed
+from cortex.documents.following.publication import choose_remote
+from cortex.documents.following.refresh import refresh_sources
+from cortex.documents.imports.memory_access import MemoryAccess
+from cortex.documents.team import clone
+from cortex.documents.team.model import ReadTeamMemory
+from cortex.documents.team.refresh import update_from_clone
+from cortex.documents.watchlist import check, checkouts, sources
+from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.importers.following import check, checkouts, sources
-from cortex.importers.following.sources import FollowedSource, SourceState
-from cortex.ingest import git_origins
-from cortex.ingest.following import adoption
-from cortex.ingest.following.import_counts import ReadFollowed
-from cortex.ingest.following.publication import choose_remote
-from cortex.ingest.following.refresh import refresh_sources
-from cortex.ingest.imports.memory_access import MemoryAccess
-from cortex.ingest.team import clone
-from cortex.ingest.team.model import ReadTeamMemory
-from cortex.ingest.team.refresh import update_from_clone
 from cortex.integrations.hooks import team_offer
 from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.memory.projects.project_aliases import load_server_aliases, resolve_alias

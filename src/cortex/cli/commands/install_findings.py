@@ -16,8 +16,8 @@ from cortex.cli.commands.install_results import History, ImportedNotes
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation
 from cortex.db.connect import connect_reader
+from cortex.documents.formats import discovery
 from cortex.errors import CortexError
-from cortex.importers import discovery
 from cortex.integrations import past_sessions
 from cortex.integrations.hooks import events
 from cortex.memory.projects.project_location import locate_project

@@ -18,8 +18,8 @@ from cortex.cli.output import learning as output
 from cortex.cli.review.held import ask_about_held
 from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
+from cortex.documents.formats.decoding import UTF8, find_encoding, find_unicode_codec
 from cortex.errors import Invalid, TooLarge
-from cortex.importers.decoding import UTF8, find_encoding, find_unicode_codec
 from cortex.learning import consent, planning, printing, runs, undoing
 from cortex.learning.model import ConfiguredModel, LearnReport
 from cortex.learning.transcripts.digests import CLIENTS

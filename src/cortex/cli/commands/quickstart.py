@@ -32,8 +32,8 @@ from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
 from cortex.client.opening import open_routed_app
+from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
-from cortex.ingest.imports.import_files import ImportFiles
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Context

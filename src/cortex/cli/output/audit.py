@@ -10,7 +10,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli.terminal import Screen, one_line
-from cortex.importers import document_names
+from cortex.documents.formats import document_names
 from cortex.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, build_edit_command
 from cortex.settings import document_naming
 

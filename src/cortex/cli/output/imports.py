@@ -7,10 +7,10 @@ from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.base.user_projects import is_user_project
 from cortex.cli.terminal import Screen, one_line
-from cortex.importers.readers import AGENT_SESSION_FORMATS
-from cortex.importers.sources.folders import SkippedFile
-from cortex.ingest.imports.import_cortex4_votes import TrustImported
-from cortex.ingest.imports.import_request import FileImported, ImportReport
+from cortex.documents.formats.readers import AGENT_SESSION_FORMATS
+from cortex.documents.formats.sources.folders import SkippedFile
+from cortex.documents.imports.import_cortex4_votes import TrustImported
+from cortex.documents.imports.import_request import FileImported, ImportReport
 from cortex.memory.model import AUDIENCE_TEXTS
 
 # If an import has more files than this, only those with losses are listed, and other remarks are grouped.

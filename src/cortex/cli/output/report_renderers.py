@@ -27,8 +27,8 @@ from cortex.cli.output import (
     votes,
 )
 from cortex.cli.terminal import Screen, one_line
-from cortex.ingest.imports.documents import ImportedDocuments
-from cortex.ingest.imports.import_files import ImportReport
+from cortex.documents.imports.documents import ImportedDocuments
+from cortex.documents.imports.import_files import ImportReport
 from cortex.ledger.findings import Verification
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.ranks import find_document

@@ -14,7 +14,7 @@ from cortex.ops.node.database_file import Status, VotesFigures
 from cortex.ops.verification.run_history import LastRun
 
 if TYPE_CHECKING:  # `status` should not import these operations
-    from cortex.ingest.imports.documents import ImportedDocuments
+    from cortex.documents.imports.documents import ImportedDocuments
     from cortex.ops.node.doctor import Diagnosis
     from cortex.ops.node.health import Health
 

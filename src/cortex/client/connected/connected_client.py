@@ -15,8 +15,8 @@ from cortex.client.connected import anchors
 from cortex.client.files import Emit
 from cortex.dispatch.invoke import offer_single_removal, require_operation
 from cortex.dispatch.local_backend import LocalBackend
+from cortex.documents.formats.sources.collect import SourceFile
 from cortex.errors import CortexError, Forbidden, Locked
-from cortex.importers.sources.collect import SourceFile
 from cortex.memory.anchors import gone
 from cortex.ops.activity.model import LookUpToldFacts, ToldFacts
 from cortex.ops.context import Context

@@ -89,7 +89,7 @@ async def _run_at_destination(
             and may_follow_files(ctx.settings)
             and not is_following_suspended()
         ):
-            from cortex.ingest.following.steps import refresh_user_files  # only followed files need it
+            from cortex.documents.following.steps import refresh_user_files  # only followed files need it
 
             await refresh_user_files(OperationCall(LocalBackend(ctx), operation, ()))
         async with open_caller(ctx, destination.connection, destination.project) as server:

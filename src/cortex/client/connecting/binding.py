@@ -16,9 +16,9 @@ from cortex.client.connecting.upload import ProjectReport, ProjectUpload
 from cortex.client.history import addresses, checking
 from cortex.client.history.record import ServerHistory
 from cortex.client.opening import open_routed_app
+from cortex.documents import renames
+from cortex.documents.watchlist import sources
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
-from cortex.importers.following import sources
-from cortex.ingest import renames
 from cortex.memory.projects import hidden_facts, project_aliases, projects
 from cortex.memory.versions.versions import is_current
 from cortex.ops.context import Context

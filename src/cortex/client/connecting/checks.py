@@ -11,8 +11,8 @@ from cortex.client.client import Client
 from cortex.client.headers import find_sign_in
 from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
+from cortex.documents.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
-from cortex.ingest.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.memory.projects import private_record
 from cortex.ops.facts.read import ListFacts
 from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret

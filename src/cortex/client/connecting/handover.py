@@ -8,16 +8,16 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from cortex.db.connect import Tx
+from cortex.documents import privacy
+from cortex.documents.following import sharing
+from cortex.documents.following.publication import choose_remote
+from cortex.documents.following.refresh import lock_source
+from cortex.documents.team import clone
+from cortex.documents.team.refresh import watch_branch
+from cortex.documents.watchlist import check, sources
+from cortex.documents.watchlist.sources import FollowedFile, FollowedSource, SourceState
+from cortex.documents.watchlist.stamps import Stamps
 from cortex.errors import Invalid, NotFound
-from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedFile, FollowedSource, SourceState
-from cortex.importers.following.stamps import Stamps
-from cortex.ingest import privacy
-from cortex.ingest.following import sharing
-from cortex.ingest.following.publication import choose_remote
-from cortex.ingest.following.refresh import lock_source
-from cortex.ingest.team import clone
-from cortex.ingest.team.refresh import watch_branch
 from cortex.memory.facts import lookup, team
 from cortex.settings import Settings
 from cortex.settings.uploads import HandedSource, ServerUploads

@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from cortex.base import rule_scopes
 from cortex.db.connect import Tx
-from cortex.ingest import privacy
-from cortex.ingest.imports import statements
+from cortex.documents import privacy
+from cortex.documents.entries import statements
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors import stored
 from cortex.memory.facts import application_data, fact_secrets, lookup, team

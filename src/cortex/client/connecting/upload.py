@@ -13,10 +13,10 @@ from cortex.base.result import Result
 from cortex.client.client import Client
 from cortex.client.connecting import checks, handover, learned, sorting
 from cortex.client.connecting.sorting import FactSorter, ServerIndex, ServerRevision, SortedFacts
+from cortex.documents.following.refresh import refresh_sources
+from cortex.documents.imports.memory_access import MemoryAccess
+from cortex.documents.watchlist import check, sources
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
-from cortex.importers.following import check, sources
-from cortex.ingest.following.refresh import refresh_sources
-from cortex.ingest.imports.memory_access import MemoryAccess
 from cortex.memory.gate.audience import PREFERENCE
 from cortex.memory.model import Fact
 from cortex.ops.client import responses

@@ -12,8 +12,8 @@ from cortex.base.request_base import Request, asks_for_private
 from cortex.base.system.invocation import make_absolute
 from cortex.client.history import checking, notices, record
 from cortex.client.history.checking import HistoryClient
+from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import Conflict, CortexError, NotFound
-from cortex.ingest.imports.import_request import ImportFiles, ImportReport
 from cortex.memory.gate.labels import UNVERIFIED_ADVICE
 from cortex.memory.model import WrittenFact
 from cortex.memory.recall import briefings

@@ -17,6 +17,7 @@ from cortex.cluster.sync.loop import SyncLoop
 from cortex.cluster.sync.peer import Peer
 from cortex.cluster.sync.round import SyncRound
 from cortex.db.connect import Tx, query_value
+from cortex.documents import renames
 from cortex.errors import (
     BadSignature,
     Conflict,
@@ -29,7 +30,6 @@ from cortex.errors import (
     Unauthenticated,
     Unavailable,
 )
-from cortex.ingest import renames
 from cortex.ledger import chain
 from cortex.ledger.exchange.messages import SyncMessage
 from cortex.memory.facts import lookup
@@ -144,7 +144,7 @@ class DeviceLoop(SyncLoop):
             await ctx.database.write(partial(device_policy.save_hub_info, hub=info))
         round_.side.actor = info.agent or round_.side.actor
         if may_follow_files(ctx.settings):
-            from cortex.ingest.following import exposed  # most memories follow no files
+            from cortex.documents.following import exposed  # most memories follow no files
 
             await exposed.withhold_unsent(ctx, info.have)
             await exposed.withhold_drafts(ctx, round_.connection.call, info.have)

@@ -6,9 +6,9 @@ from typing import NamedTuple
 from cortex.code.answers.inquiry import Inquiry
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.workspaces import session_rows
+from cortex.documents.watchlist import checkouts
 from cortex.errors import Invalid, NotFound
 from cortex.git.program import Git
-from cortex.importers.following import checkouts
 
 _HEAD = re.compile(r"^(HEAD|@)(?=$|[~^])")
 

@@ -27,7 +27,7 @@ _DERIVING_FILES = (
     "code/answers/overview.py",
     "code/units.py",
     "base/sensitive/secret_files.py",
-    "importers/decoding.py",
+    "documents/formats/decoding.py",
     "code/form/*.py",
     "code/languages/**/*.py",
     "code/syntax/*.py",

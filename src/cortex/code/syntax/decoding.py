@@ -3,7 +3,7 @@
 import codecs
 import re
 
-from cortex.importers.decoding import guess_codec, read_byte_order_mark, take_sample
+from cortex.documents.formats.decoding import guess_codec, read_byte_order_mark, take_sample
 
 # Git checks the same number of bytes for a NUL.
 _SNIFF_BYTES = 8_000

@@ -118,7 +118,9 @@ class FolderRules:
     """The `.gitignore` files of a folder that git does not manage."""
 
     def __init__(self, root: Path) -> None:
-        from cortex.importers.sources import ignore_rules  # loads the importers: 2 MB that a repository does not need
+        from cortex.documents.formats.sources import (
+            ignore_rules,  # loads the importers: 2 MB that a repository does not need
+        )
 
         self._ignore = ignore_rules
         self._root = root

@@ -44,7 +44,7 @@ def _only_ignores_more(old: bytes, new: bytes) -> bool:
 
 def _list_exposed(tree: DiskTree, top: str, new_rules: Mapping[str, bytes]) -> Iterator[str]:
     """Yield the ignored files below `top` that the new rules would expose, disregarding git's global rules."""
-    from cortex.importers.sources import ignore_rules  # loads the importers, which most writes do not need
+    from cortex.documents.formats.sources import ignore_rules  # loads the importers, which most writes do not need
 
     def read_folder(folder: str) -> list[ignore_rules.IgnoreFile]:
         place = tree.root / folder

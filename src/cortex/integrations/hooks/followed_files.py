@@ -9,10 +9,10 @@ from pathlib import Path
 
 from cortex.base import limits
 from cortex.base.system import invocation
+from cortex.documents.following import outdated
+from cortex.documents.watchlist import check, sources
+from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import CortexError
-from cortex.importers.following import check, sources
-from cortex.importers.following.sources import FollowedSource
-from cortex.ingest.following import outdated
 from cortex.integrations.hooks import error_log, events, save_queue
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.memory.projects.project_location import locate_project
@@ -40,7 +40,7 @@ def select_current(
     notes = refresh_for_briefing(config, flags, project, folder, started)
     found = select()
     if (stamp := events.RUN.get().followed_stamp) is not None:
-        from cortex.ingest.following import adoption  # only a server's client needs it
+        from cortex.documents.following import adoption  # only a server's client needs it
 
         if adoption.notice_stamp(config, project, folder, stamp):
             notes = refresh_for_briefing(config, flags, project, folder, started)
@@ -188,7 +188,7 @@ def _import(config: Settings, due: list[FollowedSource], folder: Path, is_awaite
     import asyncio  # the operations are too slow to import unless a file changed
 
     from cortex.client.following import open_access
-    from cortex.ingest.following import refresh
+    from cortex.documents.following import refresh
     from cortex.settings.embedder_consent import restrict_embedder
 
     async def refresh_all() -> None:

@@ -171,7 +171,7 @@ def _find_imports(text: str, folder: Path, home: Path) -> Iterator[Path]:
 
 def locate_document(place: NamingContext, document: str) -> str | None:
     """Return a document's path from the agent's folder, if it is in the worktree. Any writer can choose such a name."""
-    from cortex.importers.document_names import find_path  # `cortex recall` starts without the importers
+    from cortex.documents.formats.document_names import find_path  # `cortex recall` starts without the importers
 
     path = find_path(document, place)
     if path is None or place.root is None:

@@ -1,7 +1,7 @@
-"""Queues the memory folders of Claude Code and Codex for saving. `ingest/notes` has their rules."""
+"""Queues the memory folders of Claude Code and Codex for saving. `documents/notes` has their rules."""
 
+from cortex.documents.notes.folders import are_saved, find_folders, find_root
 from cortex.errors import Forbidden
-from cortex.ingest.notes.folders import are_saved, find_folders, find_root
 from cortex.integrations.hooks import save_queue
 from cortex.integrations.hooks.events import Event, load_settings
 from cortex.integrations.hooks.save_queue import QueuedFolders

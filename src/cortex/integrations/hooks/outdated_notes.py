@@ -30,7 +30,7 @@ def describe_outdated(tx: Tx, client: str, project: str) -> list[str]:
     rows: list[Any] = tx.execute(_OVERRULED, (f'"{make_memory_tag(client)}"', project, USER)).fetchall()
     warnings: list[str] = []
     for fact_id, text, file in rows:
-        from cortex.ingest.notes.splitting import read_notes  # few notes are outdated
+        from cortex.documents.notes.splitting import read_notes  # few notes are outdated
 
         with suppress(OSError, CortexError):  # the client cannot load it either
             if len(warnings) < OUTDATED_NOTES_MAX and any(note.text == text for note in read_notes(client, Path(file))):

@@ -11,8 +11,8 @@ from cortex.base import ids, times
 from cortex.base.quoting import quote
 from cortex.base.system.invocation import ENVIRON
 from cortex.base.user_projects import is_user_project
+from cortex.documents.formats.private_text import PrivateWords, split_private, strip_client_text
 from cortex.errors import Corrupt, CortexError, Invalid
-from cortex.importers.private_text import PrivateWords, split_private, strip_client_text
 from cortex.integrations.hooks import activity, error_log, save_queue, sessions
 from cortex.integrations.hooks.events import Event, load_settings
 from cortex.integrations.hooks.save_queue import QueuedCandidate, QueuedRule

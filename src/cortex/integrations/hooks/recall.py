@@ -542,7 +542,7 @@ def _strip_markup(prompt: str) -> str:
     """Remove client-added markup, a slash command and private text from a prompt, which may be sent to a server."""
     if "<" not in prompt and not prompt.lstrip().startswith(("/", "$")):
         return prompt
-    from cortex.importers import private_text  # few prompts need its patterns
+    from cortex.documents.formats import private_text  # few prompts need its patterns
 
     return private_text.strip_wrappers(_shorten(private_text.split_private(prompt)[0]))
 

@@ -11,9 +11,9 @@ from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.client.client import Client
 from cortex.db.connect import Tx
+from cortex.documents.notes import folders, saving
+from cortex.documents.notes.changes import FolderChanges, list_changes
 from cortex.errors import CortexError, Invalid, TooLarge
-from cortex.ingest.notes import folders, saving
-from cortex.ingest.notes.changes import FolderChanges, list_changes
 from cortex.integrations import clients
 from cortex.integrations.hooks import activity, error_log, sessions
 from cortex.integrations.hooks.save_queue import (

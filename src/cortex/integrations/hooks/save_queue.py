@@ -15,8 +15,8 @@ from msgspec import Struct
 
 from cortex.base import ids, times
 from cortex.base.system import file_lock, files
+from cortex.documents.notes import MemoryFolder
 from cortex.errors import CortexError, Unavailable
-from cortex.ingest.notes import MemoryFolder
 from cortex.integrations import clients
 from cortex.integrations.hooks import folders, sessions
 from cortex.integrations.hooks.events import Event, get_action, load_settings
@@ -197,7 +197,7 @@ def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) ->
     prompt = event.prompt
     answer = event.answer
     if "private" in prompt.lower():
-        from cortex.importers.private_text import PrivateWords, split_private  # few prompts need it
+        from cortex.documents.formats.private_text import PrivateWords, split_private  # few prompts need it
 
         prompt, private = split_private(prompt)
         answer = PrivateWords([private], [prompt]).remove_sentences(answer)

@@ -13,7 +13,7 @@ from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.settings import Settings, known_folders, project_detection
 
 if TYPE_CHECKING:
-    from cortex.importers.following.sources import FollowedSource
+    from cortex.documents.watchlist.sources import FollowedSource
 
 OFFER_SECONDS = 7 * 86_400
 # The notice quotes nothing from the repository, because a model may see it.
@@ -27,7 +27,7 @@ def find_main_root(folder: Path) -> Path:
 
 
 def find_followed(settings: Settings, folder: Path) -> FollowedSource | None:
-    from cortex.importers.following import sources  # most repositories have no team files
+    from cortex.documents.watchlist import sources  # most repositories have no team files
     from cortex.integrations.hooks import events
 
     root = str(find_main_root(folder))

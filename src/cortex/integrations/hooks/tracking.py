@@ -111,7 +111,7 @@ def _has_answered_turn(event: Event) -> bool:
 
 
 def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: bool) -> None:
-    from cortex.importers import private_text  # only the prompt hook needs it
+    from cortex.documents.formats import private_text  # only the prompt hook needs it
 
     # The search for secrets has not seen the end of a long prompt.
     if has_secret or len(prompt) > PROMPT_CHARS_MAX or private_text.split_private(prompt)[1].strip():
@@ -121,7 +121,7 @@ def _note_sensitive_prompt(entry: RecentSession, prompt: str, *, has_secret: boo
 def _read_title(prompt: str) -> tuple[str, bool]:
     """Return the title of a prompt's task, if it states one, and whether the prompt has a secret."""
     from cortex.base.sensitive.secret_text import SessionSecrets
-    from cortex.importers.private_text import split_private
+    from cortex.documents.formats.private_text import split_private
     from cortex.sessions import tasks  # only the prompt hook needs these
 
     text, private = split_private(prompt)

@@ -30,7 +30,7 @@ def hand_over(event: Event, config: Settings) -> list[str]:
 
     prompt = event.prompt.strip()
     if "</" in prompt:
-        from cortex.importers import private_text  # few prompts have markup
+        from cortex.documents.formats import private_text  # few prompts have markup
         from cortex.memory.prompts import terms
 
         prompt = private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex.ingest.notes.changes import FolderChanges, NoteChange, list_changes
+from cortex.documents.notes.changes import FolderChanges, NoteChange, list_changes
 from cortex.integrations import clients
 from cortex.integrations.hooks.recall_from_file import HookFiles
 from cortex.integrations.hooks.save_queue import QueuedFolders

@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 from cortex.base.system import files
 from cortex.base.system.client_folders import locate_client_folders
 from cortex.base.system.invocation import ENVIRON
+from cortex.documents.formats.json_fields import get_object, get_text
 from cortex.errors import Unavailable
-from cortex.importers.json_fields import get_object, get_text
 from cortex.learning.model import SessionDigest
 from cortex.learning.transcripts.finding import read_codex_provider
 from cortex.memory.learned.daily import ModelRoute

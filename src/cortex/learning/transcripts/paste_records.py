@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Container, Iterable
 from pathlib import Path
 
-from cortex.importers.json_fields import get_text
+from cortex.documents.formats.json_fields import get_text
 from cortex.learning.transcripts.pastes import RECORDED_PASTE
 from cortex.sessions.transcripts.lines import read_lines
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import msgspec
 
 from cortex.base.system import files
+from cortex.documents.watchlist.checkouts import run_git
 from cortex.errors import CortexError
-from cortex.importers.following.checkouts import run_git
 from cortex.memory.activity.events import digest_session
 from cortex.memory.activity.record import ActivityRecord
 from cortex.ops.node_state.code_files import LIST_SESSION_PARENTS

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cortex.base.sensitive.secret_text import SessionSecrets, remove_sensitive
-from cortex.importers.private_text import split_private
+from cortex.documents.formats.private_text import split_private
 from cortex.learning.model import UserTurn
 
 

@@ -2,8 +2,8 @@
 
 import re
 
-from cortex.importers.json_fields import join_text
-from cortex.importers.private_text import REQUEST_HEADING, strip_client_text
+from cortex.documents.formats.json_fields import join_text
+from cortex.documents.formats.private_text import REQUEST_HEADING, strip_client_text
 from cortex.learning.transcripts.paste_records import mark_paste_elements
 from cortex.sessions.transcripts.model import ToolCall
 

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from cortex.base import times
 from cortex.base.sensitive.secret_text import remove_sensitive
+from cortex.documents.formats.private_text import split_private
 from cortex.errors import Invalid
-from cortex.importers.private_text import split_private
 from cortex.learning.model import UserTurn
 from cortex.learning.transcripts import user_text
 from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch

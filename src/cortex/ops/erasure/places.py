@@ -166,7 +166,7 @@ async def _hold_back_server_text(erasure: Erasure) -> None:
     entries = [entry for part in parts for entry in part.entries]
     if not entries or stores.client is None:
         return
-    from cortex.importers.following import sources  # only a client needs it here
+    from cortex.documents.watchlist import sources  # only a client needs it here
 
     is_imported = any(entry.list_files() for _, entry in entries)
     if not (stores.private or is_imported or sources.locate_folder(stores.settings).exists()):
@@ -248,7 +248,7 @@ async def _clean_followed_state(erasure: Erasure) -> None:
     settings = erasure.stores.settings
     if not may_follow_files(settings):
         return
-    from cortex.importers.following import sources  # most memories follow no files
+    from cortex.documents.watchlist import sources  # most memories follow no files
 
     try:
         with suppress(Unavailable):  # `doctor` reports a damaged list

@@ -18,8 +18,8 @@ from cortex.base.request_base import FileUse, Request
 from cortex.base.result import Result
 from cortex.base.sensitive import credentials
 from cortex.base.subscribed_projects import is_subscribed_project
+from cortex.documents.formats import readers
 from cortex.errors import Invalid, NotFound
-from cortex.importers import readers
 from cortex.memory.anchors import gone
 from cortex.memory.checks import audit_rules, audit_updates
 from cortex.memory.checks.audit_rules import AuditedText, AuditFinding, Kind

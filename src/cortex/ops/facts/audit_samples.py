@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.importers import document_names, readers
-from cortex.importers.detect import detect
-from cortex.importers.items import Item
-from cortex.importers.secret_places import SecretPlaces
+from cortex.documents.formats import document_names, readers
+from cortex.documents.formats.detect import detect
+from cortex.documents.formats.items import Item
+from cortex.documents.formats.secret_places import SecretPlaces
 from cortex.memory.anchors import stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.checks.audit_rules import AuditedText, Kind

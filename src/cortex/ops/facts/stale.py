@@ -5,7 +5,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from cortex.base import times
-from cortex.importers import document_names
+from cortex.documents.formats import document_names
 from cortex.memory.anchors import gone, stored
 from cortex.memory.checks import audit_rules
 from cortex.memory.gate.filters import Filters, Staleness

@@ -91,7 +91,7 @@ async def verify_external(ctx: Context, request: VerifyExternal) -> ExternalRepo
 
 
 def _verify_earlier_log(request: VerifyExternal) -> ExternalReport | None:
-    from cortex.importers.cortex4 import votes_export  # imported late for fast start-up
+    from cortex.documents.formats.cortex4 import votes_export  # imported late for fast start-up
 
     path = fields.parse_path(request.path)
     report = ExternalReport(status="unchecked", origin="CORTEX 4", entries=0, checked=[], findings=[], reason="")

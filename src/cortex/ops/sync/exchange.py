@@ -245,7 +245,7 @@ async def _scrub_leftovers(ctx: Context, unscrubbed: list[str]) -> None:
 
 def _expire_team_sources(ctx: Context) -> None:
     """Make the next search read the followed clones again, in case they are newer than the peer's."""
-    from cortex.importers.following import sources  # most rounds bring no team files
+    from cortex.documents.watchlist import sources  # most rounds bring no team files
 
     with suppress(OSError, Unavailable):  # the clones are read again after the next pull
         for source in sources.list_sources(ctx.settings):

@@ -6,8 +6,8 @@ from typing import Literal
 from msgspec import structs
 
 from cortex.base.system import files
+from cortex.documents.formats.records import exported_facts
 from cortex.errors import TooLarge
-from cortex.importers.records import exported_facts
 from cortex.memory.gate import validity
 from cortex.memory.gate.browsing import FactSelection
 from cortex.memory.gate.time_view import TimeView

@@ -12,8 +12,8 @@ from cortex.base.formats import FACTS_FORMAT
 from cortex.base.result import Incomplete, Result
 from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
+from cortex.documents.formats.records import exported_facts
 from cortex.errors import Invalid
-from cortex.importers.records import exported_facts
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated, pages, sources, validity
 from cortex.memory.gate.filters import Filters

@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex.base.formats import FACTS_FORMAT
 from cortex.base.system import files
 from cortex.db.connect import Tx
-from cortex.importers.notes import exported
+from cortex.documents.formats.notes import exported
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated

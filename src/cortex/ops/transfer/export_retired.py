@@ -12,7 +12,7 @@ import msgspec
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.importers.records.exported_facts import IMPORT_REVISIONS_MAX
+from cortex.documents.formats.records.exported_facts import IMPORT_REVISIONS_MAX
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated

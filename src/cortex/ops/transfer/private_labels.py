@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 from msgspec import structs
 
-from cortex.importers.items import Item
-from cortex.importers.records import exported_facts
+from cortex.documents.formats.items import Item
+from cortex.documents.formats.records import exported_facts
 
 # A key in `meta`, or in the header of a Markdown file. It exists only in exports.
 LABEL = "cortex_private"

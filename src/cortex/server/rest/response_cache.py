@@ -14,7 +14,7 @@ from starlette.types import Scope
 
 from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
-from cortex.ingest.following.idle import IdleCheck
+from cortex.documents.following.idle import IdleCheck
 from cortex.memory.activity.events import SentReply
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.runtime.answer_cache import CacheHit

@@ -11,7 +11,7 @@ import msgspec
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.surrogates import replace_lone_surrogates
 from cortex.base.system.files import BOM
-from cortex.importers.json_fields import Line
+from cortex.documents.formats.json_fields import Line
 
 # In a line that is too long to read whole, a string that fills a chunk, such as an image, is replaced by OMITTED.
 CHUNK_BYTES = 256 << 10
@@ -84,7 +84,7 @@ def _read_compressed(path: Path, whole_line_bytes: int) -> Iterator[LineRecord]:
 
 def _read_document(file: IO[bytes]) -> Iterator[LineRecord]:
     """Read the single document of an older Gemini CLI. Its own fields come after its messages."""
-    from cortex.importers.records.json_records import JsonStream  # too slow to import for a hook
+    from cortex.documents.formats.records.json_records import JsonStream  # too slow to import for a hook
 
     chunks = filter(None, _omit_long_strings(iter(partial(file.read, CHUNK_BYTES), b"")))
     stream = JsonStream(lambda _: next(chunks, b"").decode(errors="replace"), TRANSCRIPT_RECORD_BYTES_MAX)

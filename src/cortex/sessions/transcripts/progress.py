@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.importers.json_fields import get_text, list_objects
+from cortex.documents.formats.json_fields import get_text, list_objects
 from cortex.sessions.transcripts.tool_calls import (
     PATH_ARGUMENTS,
     SCRIPT_TOOL,

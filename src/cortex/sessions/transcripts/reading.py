@@ -10,7 +10,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from cortex.importers.json_fields import Line, get_text
+from cortex.documents.formats.json_fields import Line, get_text
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, SessionPart

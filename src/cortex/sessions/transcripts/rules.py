@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.private_text import list_words
+from cortex.documents.formats.private_text import list_words
 from cortex.sessions.transcripts.cues import TYPED_PROMPT_CHARS, may_hint_at_rule, may_state_rule
 
 RULE_WORDS = range(4, 61)

@@ -6,7 +6,7 @@ from functools import cached_property
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.base.sentences import find_sentence_spans
-from cortex.importers.private_text import PrivateWords, list_words, split_private, strip_client_text
+from cortex.documents.formats.private_text import PrivateWords, list_words, split_private, strip_client_text
 from cortex.sessions.transcripts.model import REMOVED, ParsedSession, Prompt
 
 # For text that leaves the machine, only the start of a prompt makes a word public. The rest is often a paste.

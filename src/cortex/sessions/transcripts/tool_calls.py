@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from cortex.importers.json_fields import get_text
+from cortex.documents.formats.json_fields import get_text
 
 WRITING_TOOL = re.compile("write|edit|replace|patch|create", re.IGNORECASE)
 PATH_ARGUMENTS = ("file_path", "notebook_path", "path", "filePath", "target_file")

@@ -9,8 +9,8 @@ from typing import Any
 from msgspec import DecodeError, Struct, json
 
 from cortex.base import times
+from cortex.documents.formats.json_fields import Line, get_text, has_image, join_text, list_objects
 from cortex.errors import Invalid
-from cortex.importers.json_fields import Line, get_text, has_image, join_text, list_objects
 from cortex.sessions.transcripts.model import ParsedSession, Prompt, ToolCall, ToolResult, TurnStep, WrittenFiles
 
 # The starts of messages that clients write without marking them in any field.

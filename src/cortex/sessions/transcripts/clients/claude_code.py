@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from cortex.base.system.client_folders import locate_claude_notes
-from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects
+from cortex.documents.formats.json_fields import Line, get_object, get_text, join_text, list_objects
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients.adapter import (
     Adapter,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.system.client_folders import read_settings
-from cortex.importers.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
+from cortex.documents.formats.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
 from cortex.sessions.transcripts import lines
 from cortex.sessions.transcripts.clients.adapter import (
     UNIQUE_ID_CHARS,

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
-from cortex.importers.json_fields import Line, get_object, get_text
+from cortex.documents.formats.json_fields import Line, get_object, get_text
 from cortex.sessions.transcripts.clients.adapter import Adapter, ListFolder, TranscriptGroup, make_call
 from cortex.sessions.transcripts.model import AgentAnswer, ClientNotice, ParsedSession, ToolResult, TurnStep
 

@@ -1,0 +1,148 @@
+"""The facts from earlier imports of a file, as hashes by which an unchanged entry finds its fact."""
+
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from cortex.base import outgoing, times
+from cortex.db.connect import Tx
+from cortex.documents.entries import document_facts, statements
+from cortex.documents.formats import document_names
+from cortex.documents.formats.items import Item
+from cortex.documents.formats.notes import markdown
+from cortex.documents.imports.import_task import EXPORT_KEYS, ImportTask
+from cortex.memory.facts import file_parts, lookup
+from cortex.memory.gate.time_view import compute_effective_now
+from cortex.memory.model import GIT_META_KEY
+from cortex.ops import fields
+
+# A fact that starts this close to its recorded time has the date of its import, not one from the file.
+_UNDATED_SECONDS = 300
+_COLUMNS = (
+    "r.fact_id, r.number, p.name, r.content, r.type, r.key, r.thread, r.seq, r.valid_from, r.valid_until, r.tags,"
+    " r.source, r.confidence, r.meta, r.recorded_at"
+)
+
+
+class KnownFact(NamedTuple):
+    """A fact from an earlier import of the file, without its text. `statement` and `details` are hashes.
+
+    `has_file_date` is true if its date came from this file alone, and the user has not changed the fact.
+    """
+
+    id: str
+    revision: int
+    key: str | None
+    valid_from: str
+    is_current: bool
+    statement: int
+    details: int
+    files: list[str]
+    has_file_date: bool
+    is_edited: bool
+
+
+class KnownFacts:
+    """The facts from earlier imports of a file, by the hash of the entry that each was built from."""
+
+    def __init__(self, tx: Tx, task: ImportTask) -> None:
+        self._name = task.name
+        self._is_published = bool(task.request.published)
+        self.by_id: dict[str, KnownFact] = {}
+        # Facts from a Cortex export by their original id, each with its original recording time unless it was edited.
+        self.by_origin: dict[str, tuple[KnownFact, object]] = {}
+        # The hashed details of those facts by their local id, without the record of their origin.
+        self._exported_details: dict[str, int] = {}
+        self._by_entry: dict[int, KnownFact] = {}
+        self.now = compute_effective_now(tx, task.ctx.now())
+        self.ids = task.index.list_ids(tx, task.name, is_note=task.format in markdown.FORMATS)
+        for row in document_facts.select_by_ids(tx, _COLUMNS, self.ids, self.now, task.ctx.reach):
+            self._add(tx, row)
+
+    def find(self, project: str, item: Item, content: str, key: str | None) -> KnownFact | None:
+        label = shorten_key(key, [self._name])
+        entry = (project, content, item.type, label, item.thread, item.seq, item.valid_until, item.valid_from)
+        return self._by_entry.get(hash(entry))
+
+    def has_statement(self, known: KnownFact, project: str, item: Item) -> bool:
+        entry = (project, item.content, item.type, item.key, item.thread, item.seq, item.valid_until, item.valid_from)
+        return known.statement == hash(entry)
+
+    def is_exported(self, known: KnownFact) -> bool:
+        return known.id in self._exported_details
+
+    def is_other_export(self, known: KnownFact, item: Item) -> bool:
+        """Check whether an exported fact is stored next to one with another original id and the same statement."""
+        details = self._exported_details.get(known.id)
+        own = _hash_exported_details(list(item.tags), item.source, item.confidence, item.meta or {})
+        return details is not None and (item.key is not None or details != own)
+
+    def _add(self, tx: Tx, row: Any) -> None:
+        is_current, fact_id, number, project, content, kind, key, thread, seq, since, until, *details = row
+        tags, source, confidence, meta, recorded_at = details
+        origin = msgspec.json.decode(meta).get("imported") if meta and '"recorded_at"' in meta else None
+        is_exported = isinstance(origin, dict) and "recorded_at" in origin
+        files = file_parts.list_files(meta)
+        history = lookup.read_history(tx, fact_id) if number > 1 else []
+        edits = document_facts.list_user_edits(tx, history, restored=not is_exported)
+        own_meta, is_from_git = (meta, False) if is_exported else _remove_git_state(meta)
+        summary = hash_details(self._name, tags, source, confidence, own_meta)
+        statement = hash((project, content, kind, key, thread, seq, until, since))
+        imported_at = history[0].recorded_at if history else recorded_at
+        is_own = len(files) == 1 or document_names.find_document(key, source) is not None
+        has_file_date = is_own and not (edits or is_exported or is_from_git) and is_dated(since, imported_at, self.now)
+        known = KnownFact(
+            fact_id, number, key, since, bool(is_current), statement, summary, files, has_file_date, bool(edits)
+        )
+        self.by_id[fact_id] = known
+        if isinstance(origin, dict) and is_exported:
+            self.by_origin[str(origin.get("id"))] = known, None if edits else origin["recorded_at"]
+            decoded = msgspec.json.decode(tags), source, confidence, msgspec.json.decode(meta)
+            self._exported_details[fact_id] = _hash_exported_details(*decoded)
+        versions = [(content, kind, key, thread, seq, until, since)]
+        if self._is_published and (withheld := outgoing.screen(content, "fact")) != content:
+            # One clone has allowed this secret, and the others send the entry without it.
+            versions.append((withheld, kind, key, thread, seq, until, since))
+        # The file still has the entry as it was before the user changed the fact.
+        versions += [(f.content, f.type, f.key, f.thread, f.seq, f.valid_until, f.valid_from) for f, _ in edits[:1]]
+        for content, kind, key, thread, seq, until, since in versions:
+            entry = (project, content, kind, shorten_key(key, files or [self._name]), thread, seq, until)
+            self._by_entry.setdefault(hash((*entry, since)), known)
+            if is_current and self._by_entry.setdefault(hash((*entry, None)), known).has_file_date:
+                self._by_entry[hash((*entry, None))] = known
+
+
+def _remove_git_state(meta: str | None) -> tuple[str | None, bool]:
+    """Return `meta` as the file gives it, and whether git dated the fact."""
+    if not meta or GIT_META_KEY not in meta:
+        return meta, False
+    decoded = msgspec.json.decode(meta)
+    own = {name: value for name, value in decoded.items() if name != GIT_META_KEY}
+    return fields.encode_meta(own), statements.is_dated_by_git(decoded)
+
+
+def shorten_key(key: str | None, files: Sequence[str]) -> str | None:
+    """Remove the name of the first file from a key, so that a record matches in every file that contains it."""
+    return key.removeprefix(files[0]) if key and files and key.startswith(f"{files[0]}#") else key
+
+
+def is_dated(valid_from: str, recorded_at: str, now: str) -> bool:
+    """Check whether a fact was stored with a date. That cannot be told while the clock is behind the ledger."""
+    if valid_from == recorded_at or recorded_at > now:
+        return False
+    return abs((times.parse(valid_from) - times.parse(recorded_at)).total_seconds()) > _UNDATED_SECONDS
+
+
+def _hash_exported_details(tags: list[str], source: str | None, confidence: str, meta: dict[str, Any]) -> int:
+    own = {name: value for name, value in meta.items() if name != "imported" and name not in EXPORT_KEYS}
+    return hash(msgspec.json.encode((tags, source, confidence, own), order="sorted"))
+
+
+def hash_details(name: str, tags: str, source: str | None, confidence: str, meta: str | None) -> int:
+    return hash((tags, shorten_source(source, name), confidence, meta))
+
+
+def shorten_source(source: str | None, name: str) -> str | None:
+    """Drop a source that only gives the position in the file, since moving an entry does not change it."""
+    return None if source is None or source.startswith(name) else source

@@ -1,0 +1,349 @@
+"""Matches the notes of memory folders with their facts, and asks `rule` what follows. It only reads."""
+
+import math
+import os
+import time
+import zlib
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import Struct, structs
+
+from cortex.base import ids, times
+from cortex.db.connect import Tx
+from cortex.documents.entries import rule
+from cortex.documents.formats import conflict_copies
+from cortex.documents.notes import MemoryFolder, folders, splitting
+from cortex.documents.notes.forgotten import ForgottenNotes
+from cortex.documents.notes.splitting import MemoryNote
+from cortex.errors import CortexError
+from cortex.ledger.mark_entries import RESTATED
+from cortex.memory.facts import lookup
+from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.sessions import captured
+from cortex.memory.sessions.captured import ORIGIN_KEY
+from cortex.settings import Settings
+from cortex.settings.project_detection import USER
+
+# An edited note is looked for among this many vanished notes of its file, so that a rewrite takes linear time.
+EDIT_CANDIDATES_MAX = 50
+
+_FOLLOWED = (
+    f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.meta ->> '$.{ORIGIN_KEY}' IS NOT NULL"
+    " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.id"
+)
+
+
+class NoteOrigin(Struct, frozen=True, omit_defaults=True):
+    """The source of a fact, in its `meta`: the file, the note's checksum, and whether the note was deleted.
+
+    `note` is the note's id. It differs from the fact's after a move, an edit in a list, or an older undo.
+    """
+
+    file: str
+    checksum: int
+    deleted: bool = False
+    note: str = ""
+
+
+class NoteEntry(Struct, frozen=True):
+    """A note as it is in its file now. A `personal` note applies to every project."""
+
+    client: str
+    note: MemoryNote
+    origin: NoteOrigin
+    at: str
+    personal: bool
+
+
+class StoredNote(NamedTuple):
+    """The latest revision of a note's fact."""
+
+    fact: Fact
+    origin: NoteOrigin
+
+
+class NoteChange(NamedTuple):
+    """An entry to store as the fact `fact_id`. It is a revision of `before`, if that is set.
+
+    A new fact continues the private fact `shared_id`, if the note was shared before this edit.
+    """
+
+    entry: NoteEntry
+    outcome: rule.Outcome
+    fact_id: str
+    before: Fact | None
+    shared_id: str | None = None
+
+
+class FolderChanges(Struct):
+    """The differences. `deleted` are facts whose notes are gone, and `unread` says why paths were skipped."""
+
+    changed: list[NoteChange] = []
+    deleted: list[StoredNote] = []
+    unread: dict[Path, str] = {}
+    # The notes that were shared and have since moved, each with its former private id.
+    shared: list[tuple[str, RevisionContent]] = []
+
+
+def list_changes(
+    tx: Tx | None, settings: Settings, listed: list[MemoryFolder], root: Path, deadline: float = math.inf
+) -> FolderChanges:
+    """List the changes to save for the repository at `root`. `tx` reads the private database, if there is one.
+
+    The most recently changed files are read first, until `deadline` on the monotonic clock.
+    """
+    with ForgottenNotes(tx, settings) as forgotten:
+        matcher = _NoteMatcher(tx, settings, root, forgotten)
+        for folder in listed:
+            matcher.match_folder(folder, deadline)
+    return matcher.changes
+
+
+class _NoteMatcher:
+    def __init__(self, tx: Tx | None, settings: Settings, root: Path, forgotten: ForgottenNotes) -> None:
+        self.changes = FolderChanges()
+        self._tx = tx
+        self._settings = settings
+        self._root = root
+        self._by_fact = {} if tx is None else _read_stored(tx)
+        self._by_note = {each.origin.note or each.fact.id: each for each in self._by_fact.values()}
+        self._forgotten = forgotten
+        self._present: set[str] = set()
+        # The dismissed notes that have left the folder which is being matched, and their texts once they are needed.
+        self._dismissed: list[StoredNote] = []
+        self._dismissed_sentences: set[tuple[str, ...]] | None = None
+
+    def match_folder(self, folder: MemoryFolder, deadline: float) -> None:
+        entries = {entry.note.id: entry for entry in self._read_entries(folder, deadline)}
+        unread = [path for path, reason in self.changes.unread.items() if reason != conflict_copies.REASON]
+        vanished = {
+            each.fact.id: each
+            for note_id, each in self._by_note.items()
+            if note_id not in self._present and _is_below(each.origin, Path(folder.path))
+            if not any(_is_below(each.origin, path) for path in unread)
+        }
+        self._dismissed = list(filter(_was_dismissed, vanished.values()))
+        self._dismissed_sentences = None
+        known_files = {each.origin.file for each in self._by_note.values()}
+        earlier = _pair_notes(
+            [entry for entry in entries.values() if entry.note.id not in self._by_note], vanished, known_files
+        )
+        for note_id, entry in entries.items():
+            stored = self._by_note.get(note_id) or earlier.get(note_id)
+            if change := self._decide(entry, stored):
+                self.changes.changed.append(change)
+                vanished.pop(change.fact_id, None)
+        for each in vanished.values():
+            if _is_current(each.fact) and rule.decide(self._describe(each), None).action == "end":
+                self.changes.deleted.append(each)
+
+    def _read_entries(self, folder: MemoryFolder, deadline: float) -> Iterator[NoteEntry]:
+        listing = folders.list_folder(Path(folder.path))
+        unread = self.changes.unread
+        unread |= listing.unread
+        is_discovered = folders.is_left_to_discovery(self._settings, folder)
+        for path in sorted(listing.files, key=lambda path: listing.files[path][1], reverse=True):
+            if is_discovered and path.parent == Path(folder.path):
+                continue
+            if time.monotonic() > deadline:
+                unread[path] = "the time limit was reached"
+                continue
+            try:
+                notes = splitting.read_notes(folder.client, path)
+                at = _read_time(path)
+            except (OSError, CortexError) as error:
+                unread[path] = error.message if isinstance(error, CortexError) else str(error.strerror)
+                continue
+            self._present.update(note.id for note in notes)
+            if self._is_dismissed(splitting.name_whole_file(path)):
+                continue  # a dismissed file stays dismissed, even if it is edited or now has several notes
+            applies = {one: one is None or _is_within(one, self._root) for one in {note.folders for note in notes}}
+            for note in (note for note in notes if applies[note.folders]):
+                checksum = zlib.crc32(f"{note.type} {note.text}".encode(errors="replace"))
+                origin = NoteOrigin(_name_file(path), checksum, note=note.id)
+                is_personal = (folder.is_personal or folder.client == "codex") and note.folders is None
+                yield NoteEntry(folder.client, note, origin, at, is_personal)
+
+    def _decide(self, entry: NoteEntry, stored: StoredNote | None) -> NoteChange | None:
+        if (
+            stored is not None
+            and structs.replace(stored.origin, note=stored.origin.note or stored.fact.id) == entry.origin
+        ):
+            return None
+        if self._is_dismissed(entry.note.id):
+            return None
+        project = USER if entry.personal else str(self._settings.project)
+        new = _build_revision(entry, project)
+        shared_id, is_same = self._forgotten.find_shared(new) or (None, False)
+        if is_same and shared_id and shared_id != entry.note.id:
+            self.changes.shared.append((shared_id, new))
+        text = None if is_same else self._forgotten.remove_lines(new)
+        statement = stored and self._describe(stored)
+        if text is not None and self._dismissed:
+            text = self._remove_dismissed(text, statement.last_read if statement else "")
+        outcome = rule.decide(statement, text, has_moved=True)
+        if outcome.action == "end" and stored is not None and entry.note.id in self._by_note:
+            self.changes.deleted.append(stored)
+        if text is None or outcome.action not in {"add", "continue"}:
+            return None
+        if stored is not None and outcome.action == "continue" and not _was_dismissed(stored):
+            entry = structs.replace(entry, note=structs.replace(entry.note, text=text))
+            return NoteChange(entry, outcome, stored.fact.id, stored.fact)
+        if shared_id is None and self._was_shared(entry.note.id):  # the origin of an older fact has no note id
+            shared_id = entry.note.id
+        return NoteChange(entry, outcome, self._choose_id(entry.note.id), None, shared_id)
+
+    def _remove_dismissed(self, text: str, last_read: str) -> str | None:
+        """Hold back the new sentences that are from a dismissed note. Such a note leaves no fact where it moves."""
+        from cortex.documents.entries import sentences  # most hooks find no changed note
+        from cortex.memory.facts.text_lines import is_distinctive
+
+        if self._dismissed_sentences is None:
+            texts = "\n\n".join(self._describe(each).last_read for each in self._dismissed)
+            self._dismissed_sentences = set(filter(is_distinctive, sentences.collect(texts)))
+        rest = sentences.remove(text, self._dismissed_sentences - sentences.collect(last_read))
+        return rest if rest == text or sentences.collect(rest) else None
+
+    def _describe(self, stored: StoredNote) -> rule.Statement:
+        """Read what a person did to a note's fact, across undone retractions."""
+        from cortex.memory.facts import entry_marks  # most hooks find no changed note
+        from cortex.memory.versions import histories
+
+        tx = self._tx
+        fact = stored.fact
+        assert tx is not None, "the note was read from this database"
+        revisions = [
+            one for fact_id in histories.list_versions(tx, fact.id) for one in lookup.read_history(tx, fact_id)
+        ]
+        last_read = find_note_text(fact, revisions)
+        decision: rule.Decision = "none"
+        if _was_dismissed(stored):
+            decision = "dismissed"
+        elif fact.content != last_read:
+            decision = "corrected"
+        elif entry_marks.is_marked(tx, RESTATED, fact.id):
+            decision = "restated"
+        return rule.Statement(last_read, fact.content, decision, has_lapsed=stored.origin.deleted)
+
+    def _is_dismissed(self, note_id: str) -> bool:
+        if note_id in self._by_note:
+            return _was_dismissed(self._by_note[note_id])
+        return self._tx is not None and captured.is_used(self._tx, self._choose_id(note_id))
+
+    def _choose_id(self, note_id: str) -> str:
+        """Return the id for a note's new fact. A fact that moved to another note keeps the id that it had."""
+        fact_id = note_id
+        while fact_id in self._by_fact or self._was_shared(fact_id):
+            fact_id = ids.uuid8(fact_id)
+        return fact_id
+
+    def _was_shared(self, fact_id: str) -> bool:
+        if self._tx is None or not captured.is_used(self._tx, fact_id):
+            return False
+        from cortex.memory.versions import histories  # most hooks find no erased note
+
+        return histories.find_shared_id(self._tx, fact_id) is not None
+
+
+def find_note_text(fact: Fact, revisions: list[Fact]) -> str:
+    """Return a note's text as its file last had it, which is that of the first revision with the present checksum."""
+    present = _read_origin(fact)
+    text = fact.content
+    for revision in reversed(revisions):
+        origin = _read_origin(revision)
+        if origin is None or present is None or origin.checksum != present.checksum:
+            break
+        text = revision.content
+    return text
+
+
+def _build_revision(entry: NoteEntry, project: str) -> RevisionContent:
+    """Return a note with the fields by which forgotten and shared entries are recognized."""
+    meta = msgspec.json.encode({ORIGIN_KEY: entry.origin}).decode()
+    return RevisionContent(
+        id="", project=project, content=entry.note.text, type="knowledge", tags="[]", source=entry.client, key=None,
+        confidence="inferred", meta=meta, thread=None, seq=None, valid_from="", valid_until=None, salt=b"", dated=False,
+    )  # fmt: skip
+
+
+def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote], known_files: set[str]) -> dict[str, StoredNote]:
+    """Find the earlier fact of each new note, by note id: the same text in any file, or an edit of its file."""
+    if not (new and vanished):
+        return {}
+    from cortex.documents.formats import likeness  # most hooks find no moved note
+
+    by_checksum = {each.origin.checksum: each for each in vanished.values()}
+    pairs = {one.note.id: by_checksum.pop(one.origin.checksum) for one in new if one.origin.checksum in by_checksum}
+    by_file: dict[str, list[StoredNote]] = defaultdict(list)
+    for each in by_checksum.values():
+        if not each.origin.deleted:
+            by_file[each.origin.file].append(each)
+    # A file may have been renamed and edited since the last hook.
+    orphans = [
+        each for file, notes in by_file.items() if not os.path.lexists(file) for each in notes if _is_current(each.fact)
+    ]
+    for entry in (one for one in new if one.note.id not in pairs):
+        candidates = by_file.get(entry.origin.file, [] if entry.origin.file in known_files else orphans)
+        alike = [
+            each
+            for each in candidates[:EDIT_CANDIDATES_MAX]
+            if likeness.are_alike(_drop_heading(each.fact.content), _drop_heading(entry.note.text))
+        ]
+        if len(alike) == 1 and entry.note.folders is None:  # Codex's task groups hold the notes of many projects
+            pairs[entry.note.id] = alike[0]
+            candidates.remove(alike[0])
+    return pairs
+
+
+def _drop_heading(text: str) -> str:
+    return text.partition(": ")[2] or text
+
+
+def _read_stored(tx: Tx) -> dict[str, StoredNote]:
+    """Return the facts of notes by their ids. Of several facts for one note, the one that counts is last."""
+    rows: Any = tx.execute(_FOLLOWED)
+    facts = list(map(lookup.decode_fact, rows))
+    stored = {fact.id: StoredNote(fact, origin) for fact in facts if (origin := _read_origin(fact))}
+    # Earlier releases undid a retraction with a copy. It has the same origin, which may lack the note's id.
+    retracted = {each.origin: each.fact.id for each in reversed(stored.values()) if each.fact.retired_at}
+    for fact, origin in stored.values():
+        if not origin.note and origin in retracted:
+            stored[fact.id] = StoredNote(fact, structs.replace(origin, note=retracted[origin]))
+    return stored
+
+
+def _read_origin(fact: Fact) -> NoteOrigin | None:
+    try:
+        return msgspec.convert((fact.meta or {}).get(ORIGIN_KEY), NoteOrigin)
+    except msgspec.ValidationError:
+        return None  # the user stored something else under this key
+
+
+def _is_current(fact: Fact) -> bool:
+    return fact.retired_at is None and fact.valid_until is None
+
+
+def _was_dismissed(stored: StoredNote) -> bool:
+    return stored.fact.retired_at is not None or not (_is_current(stored.fact) or stored.origin.deleted)
+
+
+def _is_within(places: tuple[str, ...], root: Path) -> bool:
+    paths = (Path(folder.replace("~", str(Path.home()), 1) if folder.startswith("~") else folder) for folder in places)
+    return any(path.is_absolute() and folders.find_root(path) == root for path in paths)
+
+
+def _is_below(origin: NoteOrigin, path: Path) -> bool:
+    return Path(origin.file).is_relative_to(_name_file(path))
+
+
+def _name_file(path: Path) -> str:
+    return str(path).encode(errors="backslashreplace").decode()
+
+
+def _read_time(path: Path) -> str:
+    return min(times.to_stored(datetime.fromtimestamp(path.stat().st_mtime, UTC)), times.now())

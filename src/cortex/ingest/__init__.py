@@ -1,1 +1,0 @@
-"""The way in for files: imports, followed files, memory folders and team files."""
