@@ -11,18 +11,18 @@ import apsw
 from cortex.base import times
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
-from cortex.documents.entries import sentences, statements
+from cortex.documents.entries import statements
+from cortex.documents.entries.past import PastEntries
 from cortex.documents.formats import readers
 from cortex.documents.formats.detect import detect
 from cortex.documents.formats.items import Item
 from cortex.documents.formats.sources.collect import SourceFile
-from cortex.documents.imports.dismissed_copies import list_dismissed_sentences
 from cortex.documents.imports.import_request import FileImported, ImportFiles
 from cortex.errors import CortexError
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import file_parts, text_lines
+from cortex.memory.facts import file_parts
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import histories
 from cortex.ops import fields
@@ -65,8 +65,9 @@ class _RemovedText:
         links = uploads.links if uploads and self._forgotten else {}
         uploaded = [fact_id for fact_id, link in links.items() if link.server_id and is_forgotten(tx, fact_id)]
         self._forgotten.drop_foreign(set(histories.collect_ids(tx, uploaded)))
-        self._dismissed = list_dismissed_sentences(tx, project, self._now) if uploads else {}
-        self.exists = bool(self._forgotten or self._dismissed)
+        self._past = PastEntries(project)
+        self._has_dismissed = bool(uploads and self._past.list_dismissed(tx, self._now))
+        self.exists = bool(self._forgotten) or self._has_dismissed
 
     async def find_in(self, ask: Ask, entries: Iterator[tuple[str, RevisionContent]]) -> str | None:
         """Describe the first entry with removed text that the server's facts for it do not have yet."""
@@ -82,18 +83,11 @@ class _RemovedText:
     def _find_removal(self, new: RevisionContent, known: str) -> Literal["forgot", "retracted"] | None:
         if self._forgotten.remove_from(self._tx, new, known) is not new:
             return "forgot"
-        if not self._dismissed:
+        if not self._has_dismissed:
             return None
         part = statements.to_part(new)
-        added = sentences.collect(statements.split_label(part)[1])
-        added -= sentences.collect(statements.split_label(part._replace(content=known))[1])
-        for words in added & self._dismissed.keys():
-            if new.key in self._dismissed[words]:
-                return "retracted"
-            # In another entry, a short sentence or one that is still current elsewhere is boilerplate.
-            if text_lines.is_distinctive(words) and not self._forgotten.find_holders(self._tx, words, new.project):
-                return "retracted"
-        return None
+        is_same = any(old.part.identify() == part.identify() for old in self._past.list_dismissed(self._tx, self._now))
+        return "retracted" if is_same or self._past.find_dismissed(self._tx, part, self._now) else None
 
 
 def _read_entries(source: SourceFile, request: ImportFiles, project: str) -> Iterator[tuple[str, RevisionContent]]:

@@ -33,6 +33,8 @@ PIN_EXPORT_KEY = "cortex.pinned"
 REVIEW_EXPORT_KEY = "cortex.review"
 # The `meta` key of a revision in which a file overruled a person's correction. It holds that revision's number.
 OVERRULES_KEY = "cortex.overrules"
+# The number of the revision with the file's latest text, if that is not the next one.
+OVERRULED_BY_KEY = "cortex.overruled_by"
 # The marks of a fact from a file (`documents/DESIGN.md`).
 RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file

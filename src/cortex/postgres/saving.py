@@ -29,7 +29,7 @@ _WATCHED_TABLES = frozenset({"revision", *tables.PLAIN_TABLES, *tables.LINK_TABL
 _UNWATCHED_TABLES = frozenset({
     "transactions", "ledger_log", "file_state", "vector", "likeness", "likeness_recent",
     "project", "fact", "ledger_node", "ledger_checkpoint", "embedder", "api_key",
-    "answer_lock", "vector_change", "vector_epoch", "turn_window",
+    "answer_lock", "vector_change", "vector_epoch", "turn_window", "entry",
     *(f"{index.table}_{name}" for index in (full_text.FACTS, full_text.WINDOWS) for name in ("data", "idx", "docsize")),
 })  # fmt: skip
 _VECTOR_COLUMNS = ("kind", "revision_id", "part_start", "part_end", "scale", "codes")

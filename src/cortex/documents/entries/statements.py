@@ -3,9 +3,7 @@
 Both are derived from revisions and ledger entries, so they are also known for old and for synced facts.
 """
 
-import hashlib
-from collections import defaultdict
-from collections.abc import Hashable, Iterator
+from collections.abc import Iterator
 from pathlib import PurePosixPath
 from typing import Any, NamedTuple
 
@@ -13,32 +11,23 @@ import msgspec
 
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
-from cortex.documents.entries import document_facts, sentences
+from cortex.documents.entries import document_facts
 from cortex.documents.entries.rule import Decision, Statement
 from cortex.documents.formats import document_names
 from cortex.documents.formats.items import Item
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory.erasure import record_values
-from cortex.memory.facts import entry_marks, file_parts, lookup, marks, text_lines
+from cortex.memory.facts import entry_marks, file_parts, lookup, marks
 from cortex.memory.facts.file_parts import FilePart
-from cortex.memory.facts.text_lines import Words
 from cortex.memory.model import Fact, RevisionContent, get_git_state
 from cortex.memory.versions import histories, slots
 from cortex.ops import fields
 
-# The `meta` key of a revision that differs from its entry only by the retracted sentences that it leaves out.
-# Its value is 1, or the id of the fact that they were copied from.
+# The `meta` key of a revision in which an earlier release left retracted sentences out of an entry.
 HELD_BACK_KEY = "cortex.held_back"
-# Decisions are looked for in this many earlier versions of a statement.
-VERSIONS_READ_MAX = 200
 
 # Before schema 15, an import that ended a section left no ledger entry. Such an end is recognized by its recorded time.
 _MARKED_SINCE = "SELECT applied_at FROM migration WHERE number = 15"
 _ENDED_NOW_SECONDS = 300
-_RETIRED = (
-    f"SELECT r.retired_at, r.fact_id, {file_parts.COLUMNS} FROM revision AS r"
-    " WHERE r.project_id = (SELECT id FROM project WHERE name = ?) AND r.retired_at > ? ORDER BY r.retired_at"
-)
 _LAST_ENTRY = (
     "SELECT coalesce(retired_log, log), coalesce(retired_idx, idx) FROM revision WHERE fact_id = ? AND number = ?"
 )
@@ -61,18 +50,7 @@ _HAS_RIVAL = (
     "SELECT 1 FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?) AND key = ? AND fact_id <> ?"
     " AND retired_at IS NULL AND (valid_until IS NULL OR valid_until > ?)"
 )
-# Another version in a fact's history had more happen to it than that it was stored and then ended by an import.
-_HAS_TOUCHED_VERSION = (
-    f"{histories.WITH_LINKED} SELECT 1 FROM linked WHERE linked.id <> ?1 AND NOT EXISTS"
-    " (SELECT 1 FROM revision AS r CROSS JOIN revision AS n ON n.fact_id = r.fact_id AND n.number = 2"
-    " WHERE r.fact_id = linked.id AND r.number = 1 AND r.valid_until IS NOT n.valid_until"
-    f" AND (r.valid_from = r.recorded_at OR ({file_parts.build_is_import_sql('r.log', 'r.idx')}))"
-    " AND NOT EXISTS (SELECT 1 FROM revision WHERE fact_id = r.fact_id AND number > 2)"
-    " AND n.retired_at IS NULL AND n.valid_until <= n.recorded_at"
-    f" AND ({file_parts.build_is_import_sql('n.log', 'n.idx')})) LIMIT 1"
-)
 _UNDOS_MAX = 50
-_CLUE_CHARS = 24
 
 
 class StoredStatement(NamedTuple):
@@ -92,10 +70,9 @@ class StoredStatement(NamedTuple):
 
     def describe(self) -> Statement:
         """Return the statement to decide about. Its texts omit the headings, which change when an entry moves."""
-        part = to_part(self.entry)
-        label, body = split_label(part)
+        label, body = split_label(to_part(self.entry))
         text = self.fact.content.removeprefix(label.rstrip()).lstrip() if label else self.fact.content
-        return Statement(body, text, self.decision, self.has_lapsed, is_record=part.is_record)
+        return Statement(body, text, self.decision, self.has_lapsed)
 
 
 def read_statement(tx: Tx, fact_id: str, now: str) -> StoredStatement | None:
@@ -188,91 +165,8 @@ def find_document(part: FilePart) -> str | None:
 
 def find_anchor(part: FilePart) -> str | None:
     """Return the headings or the record id in a part's key. A key that the file itself names is not an anchor."""
-    return _cut_anchor(part.key, find_document(part))
-
-
-def _cut_anchor(key: str | None, name: str | None) -> str | None:
-    return key.removeprefix(name) if name and key and key.startswith(f"{name}#") else None
-
-
-def list_clues(part: FilePart, document: str | None) -> list[Hashable]:
-    """Return what may lead from an entry to the file that it was in: its text, its anchor and its file's name."""
-    body = split_label(part)[1]
-    name = str(document).rpartition("/")[2]
-    anchor = _cut_anchor(part.key, document)
-    return [hash(body), hash(body[:_CLUE_CHARS]), hash(body[-_CLUE_CHARS:]), anchor, name[-_CLUE_CHARS:]]
-
-
-def list_distinctive(text: str) -> list[Words]:
-    return list(filter(text_lines.is_distinctive, sentences.collect(text)))
-
-
-class PastEntries:
-    """An index of the texts that a project's facts once had. One scan serves all the files of an import."""
-
-    def __init__(self, project: str) -> None:
-        self._project = project
-        self._read_until = ""
-        self._by_identity: dict[bytes, dict[str, None]] = defaultdict(dict)
-        self._outlived: dict[Words, dict[str, None]] | None = None
-        self._outlived_texts: dict[str, str] | None = None
-        self._clues_read_until = ""
-        self._documents_by_clue: dict[Hashable, dict[str, None]] = defaultdict(dict)
-
-    def __bool__(self) -> bool:
-        return bool(self._by_identity)
-
-    def refresh(self, tx: Tx) -> None:
-        rows: Any = tx.execute(_RETIRED, (self._project, self._read_until))
-        for retired_at, fact_id, *values in rows:
-            self._by_identity[_hash_part(FilePart(*values))][fact_id] = None
-            self._read_until = retired_at
-
-    def read_clues(self, tx: Tx) -> dict[Hashable, dict[str, None]]:
-        """Map each of `list_clues` to the files that once had such an entry, the latest last."""
-        rows: Any = tx.execute(_RETIRED, (self._project, self._clues_read_until))
-        for retired_at, _, *values in rows:
-            self._clues_read_until = retired_at
-            part = FilePart(*values)
-            if name := find_document(part):
-                for clue in list_clues(part, name):
-                    self._documents_by_clue[clue].pop(name, None)
-                    self._documents_by_clue[clue][name] = None
-        return self._documents_by_clue
-
-    def list_same(self, part: FilePart) -> list[str]:
-        """Return the facts that had this text in a revision that is no longer current, oldest first."""
-        return list(self._by_identity.get(_hash_part(part), ())) if self else []
-
-    def read_outlived(self, tx: Tx, now: str) -> dict[str, str]:
-        """Map the corrected and dismissed facts whose entries have left their files to the texts of those entries."""
-        if self._outlived_texts is None:
-            self._outlived_texts = {}
-            for fact_id in sorted(entry_marks.list_marked(tx, ENTRY_GONE)):
-                statement = None if histories.list_later(tx, fact_id) else read_statement(tx, fact_id, now)
-                if statement is not None and statement.fact.project == self._project:
-                    self._outlived_texts[fact_id] = statement.describe().last_read
-        return self._outlived_texts
-
-    def expire_outlived(self) -> None:
-        self._outlived = None
-        self._outlived_texts = None
-
-    def list_outlived(self, tx: Tx, text: str, now: str) -> list[str]:
-        """Return the facts of `read_outlived` that share a sentence or a value with a text."""
-        if self._outlived is None:
-            self._outlived = defaultdict(dict)
-            for fact_id, last_read in self.read_outlived(tx, now).items():
-                for words in (*list_distinctive(last_read), *record_values.collect_values(last_read)):
-                    self._outlived[words][fact_id] = None
-        if not self._outlived:
-            return []
-        holders = (self._outlived.get(words) for words in (*list_distinctive(text), *record_values.collect_cells(text)))
-        return list(min(filter(None, holders), key=len, default=()))
-
-
-def _hash_part(part: FilePart) -> bytes:
-    return hashlib.blake2b(part.identify(), digest_size=16).digest()
+    name = find_document(part)
+    return part.key.removeprefix(name) if name and part.key and part.key.startswith(f"{name}#") else None
 
 
 def _list_originals(tx: Tx, first: Fact) -> Iterator[str]:
@@ -337,15 +231,3 @@ def _is_ended_by_import(tx: Tx, last: Fact) -> bool:
         return False
     latest = times.add_seconds(str(last.valid_until), seconds=_ENDED_NOW_SECONDS)
     return last.recorded_at <= latest and last.recorded_at < str(query_value(tx, _MARKED_SINCE))
-
-
-def may_have_earlier_decisions(tx: Tx, fact_id: str) -> bool:
-    """Check whether another version may be corrected or dismissed. This is far cheaper than reading them all."""
-    return bool(histories.list_earlier(tx, fact_id) and query_value(tx, _HAS_TOUCHED_VERSION, (fact_id,)))
-
-
-def list_earlier(tx: Tx, statement: StoredStatement, now: str) -> list[StoredStatement]:
-    """Return the other versions of a statement, oldest first."""
-    fact_id = statement.fact.id
-    others = [one for one in histories.list_versions(tx, fact_id) if one != fact_id]
-    return [found for one in others[-VERSIONS_READ_MAX:] if (found := read_statement(tx, one, now))]

@@ -1,11 +1,13 @@
-"""Applies the decision to continue a statement under a new id: joins the history, and passes on a person's marks."""
+"""What a statement's next version inherits: its history, a person's marks, and an open question of the review."""
 
 from typing import Any
 
 from cortex.db.connect import Tx
+from cortex.documents.entries.rule import Action
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULES_KEY, is_of_kind_sql
+from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULED_BY_KEY, OVERRULES_KEY, is_of_kind_sql
 from cortex.memory.facts import entry_marks, lookup, marks, pins
+from cortex.memory.model import Fact
 from cortex.memory.review import decisions
 from cortex.memory.versions import histories
 
@@ -25,7 +27,27 @@ def continue_statement(tx: Tx, log: LogAppender, earlier_id: str, later_id: str,
         _pass_review_decisions(tx, log, earlier_id, later_id, project)
 
 
-def is_reviewed(tx: Tx, fact_id: str) -> bool:
+def find_correction(tx: Tx, fact: Fact, action: Action) -> Fact | None:
+    """Return the revision with a person's text that the review must offer after this action on a fact.
+
+    The question passes to each later version of the entry until it is answered.
+    """
+    if action == "overrule":
+        return fact
+    if OVERRULES_KEY not in (fact.meta or ()) or _is_reviewed(tx, fact.id):
+        return None
+    return entry_marks.find_overruled(tx, fact.id)
+
+
+def build_next_meta(tx: Tx, fact: Fact, action: Action) -> dict[str, Any]:
+    """Return the `meta` for a revision that gives a fact the changed text of its entry."""
+    meta = {name: value for name, value in (fact.meta or {}).items() if name not in {OVERRULES_KEY, OVERRULED_BY_KEY}}
+    if correction := find_correction(tx, fact, action):
+        meta |= {OVERRULES_KEY: correction.revision, OVERRULED_BY_KEY: fact.revision + 1}
+    return meta
+
+
+def _is_reviewed(tx: Tx, fact_id: str) -> bool:
     """Check whether a person has reviewed a fact's latest text, even if the fact has ended since."""
     mark = decisions.read_marks(tx, DECISION, [fact_id])[fact_id].get(decisions.REVIEWED)
     if mark is None:
@@ -37,7 +59,7 @@ def is_reviewed(tx: Tx, fact_id: str) -> bool:
 def _pass_review_decisions(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
     own = decisions.read_marks(tx, DECISION, [earlier_id])[earlier_id]
     topics = {topic: mark.state for topic, mark in own.items() if topic != decisions.REVIEWED}
-    if own and is_reviewed(tx, earlier_id) and OVERRULES_KEY not in (lookup.get_current(tx, later_id).meta or ()):
+    if own and _is_reviewed(tx, earlier_id) and OVERRULES_KEY not in (lookup.get_current(tx, later_id).meta or ()):
         rows: list[Any] = tx.execute(_REVISIONS, (later_id,)).fetchall()
         topics[decisions.REVIEWED] = decisions.stamp_revision(*rows[-1][:2])
     # A dismissed link is marked on the later of its two facts, and the new version may be either of them.

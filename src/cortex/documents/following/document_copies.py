@@ -15,10 +15,10 @@ from cortex.base import times
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx, connect
 from cortex.documents import privacy
-from cortex.documents.entries import rule, sentences
+from cortex.documents.entries import rule
 from cortex.documents.formats.document_names import find_document
 from cortex.documents.imports.memory_access import MemoryAccess
-from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts import file_parts, lookup, text_lines
 from cortex.memory.model import get_git_state
 from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops.client import responses
@@ -194,8 +194,8 @@ async def _count_batch(access: MemoryAccess, revision: SectionRevision) -> int:
 def _choose_own_version(versions: list[History], new: SectionRevision) -> History | None:
     """Choose the version that came from this machine's file. A teammate's file may have the same name and headings."""
     if len({history[0].actor for history in versions}) > 1:
-        own = sentences.collect(new.split_label()[1])
-        common = {one[0].id: len(own & sentences.collect(one[0].split_label()[1])) for one in versions}
+        own = text_lines.collect_lines(new.split_label()[1])
+        common = {one[0].id: len(own & text_lines.collect_lines(one[0].split_label()[1])) for one in versions}
         most = max(common.values())
         versions = [one for one in versions if most and common[one[0].id] == most]
     return versions[-1] if versions else None
@@ -219,25 +219,18 @@ async def _read_sections(access: MemoryAccess, project: str, name: str, *, priva
 
 async def _carry_section(access: MemoryAccess, old: History, new: SectionRevision, *, to_private: bool) -> None:
     last = old[-1]
-    label = ""
-    entry = new.content
     if last.retired_at is not None or last.is_ended_by_user:
-        label, entry = new.split_label()
         statement = rule.Statement(old[0].split_label()[1], last.split_label()[1], "dismissed")
-    elif to_private and last.content != old[0].content:  # also if a teammate's import has ended it since
-        statement = rule.Statement(old[0].content, last.content, "corrected")
-    elif last.valid_until is not None:
+        if rule.decide(statement, new.split_label()[1]) == "hold":
+            await access.call(RetractFact(id=new.id))
         return
-    else:
-        statement = rule.Statement(entry, entry)
-    outcome = rule.decide(statement, entry, has_moved=True)
-    if outcome.action == "hold":
-        await access.call(RetractFact(id=new.id))
+    is_corrected = to_private and last.content != old[0].content  # also if a teammate's import has ended it since
+    if last.valid_until is not None and not is_corrected:
         return
-    if outcome.text != entry:
-        await access.call(ReviseFact(id=new.id, content=label + outcome.text))
-    if last.retired_at is None and (await access.call(ShowFact(id=last.id))).pinned:
+    if (await access.call(ShowFact(id=last.id))).pinned:
         await access.call(PinFact(id=new.id))
-    if statement.decision == "corrected" and not (outcome.overrules or last.valid_until):
-        # Ending its document would keep it.
-        await access.call(ReviseFact(id=last.id, valid_until=Deadline(times.now())))
+    # If the entry has changed, the correction stays where it is, next to the file's text.
+    if is_corrected and new.content in {old[0].content, last.content}:
+        await access.call(ReviseFact(id=new.id, content=last.content))
+        if last.valid_until is None:  # ending its document would keep it
+            await access.call(ReviseFact(id=last.id, valid_until=Deadline(times.now())))

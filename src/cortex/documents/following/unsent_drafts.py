@@ -21,7 +21,6 @@ from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.following import publication, refresh, shared_versions
-from cortex.documents.formats import document_names
 from cortex.documents.team import clone, ordering
 from cortex.documents.team.model import ReadTeamMemory, TeamVersion
 from cortex.documents.team.refresh import read_agreed_remote
@@ -42,7 +41,6 @@ from cortex.ops.private import moving
 from cortex.settings.document_naming import escape_name
 
 _LOCK_SECONDS = 30
-_PLACES = "SELECT DISTINCT key, source FROM revision WHERE project_id = ? AND instr(key, '#') > 1"
 _WORD = re.compile(r"\w+")
 
 
@@ -135,10 +133,7 @@ def _read_unsent(
     if (number := projects.find_number(tx, source.project)) is None:
         return {}
     index = DocumentIndex(source.project)
-    sections = (document_names.find_document(str(key), str(place)) for key, place in tx.execute(_PLACES, (number,)))
-    ended = {*filter(None, sections), *index.list_names(tx)} - document_facts.count_documents(
-        tx, source.project, ctx.now()
-    ).keys()
+    ended = index.list_names(tx) - document_facts.count_documents(tx, source.project, ctx.now()).keys()
     is_sent = moving.list_own_facts(tx, ctx, f"p.id = {number}", hub_heads)
     unsent = {}
     for name in {*state.files, *publication.locate_documents(source, root, ended)}:

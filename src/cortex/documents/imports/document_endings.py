@@ -1,6 +1,6 @@
 """Ending the facts of entries that a file no longer contains. `--as-of` still finds them."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import batched
 from typing import Any, NamedTuple
 
@@ -10,7 +10,7 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.request_base import Deadline
 from cortex.db.connect import Tx
-from cortex.documents.entries import document_facts, rule, statements
+from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.imports import import_changes
 from cortex.documents.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
@@ -24,6 +24,7 @@ from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.versions import histories, slots
 from cortex.ops import fields
 from cortex.ops.context import Context
+from cortex.ops.facts import replacing
 from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 
 # A moved entry is looked for among this many of the project's latest revisions.
@@ -50,7 +51,7 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
 
     def read(tx: Tx) -> tuple[list[Ending], list[Fact]]:
         now = compute_effective_now(tx, ctx.now())
-        fact_ids = DocumentIndex(project, only_name=name).list_ids(tx, name)
+        fact_ids = DocumentIndex(project).list_ids(tx, name)
         endings = [
             Ending(fact)
             for is_current, fact in document_facts.read_facts(tx, fact_ids, now, ctx.reach)
@@ -58,13 +59,8 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
         ]
         if not missing:
             return endings, []
-        others = set(fact_ids) - {ending.fact.id for ending in endings}
-        latest = (
-            statements.read_statement(tx, one, now) for one in sorted(others) if not histories.list_later(tx, one)
-        )
-        dismissed = [one.fact for one in latest if one and one.dismissal and one.fact.project == project]
         endings, kept = decide_endings(tx, endings, now)
-        return endings, list_unmarked(tx, [*kept, *dismissed])
+        return endings, [fact for fact in kept if not entry_marks.is_marked(tx, ENTRY_GONE, fact.id)]
 
     endings, outlived = await ctx.database.read(read)
     if not dry_run:
@@ -81,7 +77,7 @@ def decide_endings(tx: Tx, endings: Sequence[Ending], now: str) -> tuple[list[En
         fact = ending.fact
         if len(file_parts.list_files(fact.meta)) > 1 or not statements.is_live(fact, now):
             ended.append(ending)
-        elif fact.id in copies:
+        elif ending.successor is None and fact.id in copies:
             ended.append(ending._replace(successor=copies[fact.id]))
         elif _must_stay(tx, fact, now):
             kept.append(fact)
@@ -94,9 +90,7 @@ def _must_stay(tx: Tx, fact: Fact, now: str) -> bool:
     if statements.is_as_imported(tx, fact):
         return False
     statement = statements.read_statement(tx, fact.id, now)
-    if statement is None or statement.dismissal:  # a replaced fact would otherwise return with its key
-        return False
-    return rule.decide(statement.describe(), None).action == "keep"
+    return statement is not None and statement.describe().outlives_entry
 
 
 def _find_moved(tx: Tx, gone: list[Fact], now: str) -> dict[str, str]:
@@ -125,18 +119,10 @@ def _find_moved(tx: Tx, gone: list[Fact], now: str) -> dict[str, str]:
     return moved
 
 
-def list_unmarked(tx: Tx, facts: Iterable[Fact]) -> list[Fact]:
-    return [fact for fact in facts if not entry_marks.is_marked(tx, ENTRY_GONE, fact.id)]
-
-
-async def mark_gone(
-    ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True, document: str | None = None
-) -> None:
+async def mark_gone(ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True) -> None:
     """Record that facts, given with their projects, have outlived their entries, or that the entries are back."""
     for batch in batched(facts, limits.IMPORT_BATCH_FACTS):
-        await ctx.journal.commit(
-            EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone, document=document)
-        )
+        await ctx.journal.commit(EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone))
 
 
 async def end_entries(
@@ -166,9 +152,6 @@ async def end_entries(
     if dry_run:
         return count
     if missing:
-        # The retraction must be found again if the entry returns in another file.
-        reduced = [one.fact for one in ended if statements.HELD_BACK_KEY in (one.fact.meta or ())]
-        await mark_gone(ctx, [(fact.id, fact.project) for fact in reduced])
         changes += await ctx.database.read(lambda tx: [build_ending(tx, ctx, ending, now) for ending in ended])
     else:
         for ending in ended:
@@ -194,6 +177,19 @@ def build_ending(tx: Tx, ctx: Context, ending: Ending, now: str) -> ImportedChan
         ends += [value.since for value in values if value.since > fact.valid_from]
     ended = structs.replace(fact, valid_until=min(ends), key=None if ending.frees_key else fact.key)
     return ImportedChange(_build_revision(ctx, ended), fact.revision, fact.valid_from >= now, ending.successor)
+
+
+def build_return(tx: Tx, lapsed: Fact) -> ImportedChange | None:
+    """Build the revision that repeats the one before a fact ended. With the same salt, it has its author and votes.
+
+    Return None if a later value of its key would hide it.
+    """
+    values = slots.list_values(tx, SYSTEM_READER, lapsed.project, lapsed.key) if lapsed.key else []
+    if any(value.id != lapsed.id and value.since >= lapsed.valid_from for value in values):
+        return None
+    salt = replacing.read_salt(tx, lapsed)
+    new = RevisionContent(id=lapsed.id, project=lapsed.project, **fields.as_stored(lapsed), salt=salt, dated=True)
+    return ImportedChange(new, lapsed.revision + 1)
 
 
 def free_key(ctx: Context, fact: Fact) -> ImportedChange:

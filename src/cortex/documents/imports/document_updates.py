@@ -22,8 +22,8 @@ from cortex.documents.imports import (
     suspect_files,
 )
 from cortex.documents.imports.document_endings import Ending
-from cortex.documents.imports.document_matching import NewEntries, RepeatedEntries, get_origin, is_section
-from cortex.documents.imports.entry_pairing import EntryPairing, NewEntry, OldEntry, Pairs, group_pairs
+from cortex.documents.imports.document_matching import RepeatedEntries, get_origin, is_section
+from cortex.documents.imports.entry_pairing import EntryPairing, NewEntry, OldEntry, Pairs
 from cortex.documents.imports.import_changes import ImportedChange, NewVersion, commit_changes
 from cortex.documents.imports.import_decisions import EntryJudge, Verdict
 from cortex.documents.imports.import_task import ImportTask, Part
@@ -70,7 +70,6 @@ class DocumentUpdate:
         self._provenance = f'{_PROVENANCE_START}{{"files":{fields.encode_tags([task.name])}'
         # The ids of the facts that the file still contains.
         self._seen: set[str] = set()
-        self._new = NewEntries()
         # The file's contents: the date of the value of each fact key, its record ids, those ids with their
         # people, its sections, and the threads of its unchanged entries.
         self._keys: dict[str, str | None] = {}
@@ -103,15 +102,14 @@ class DocumentUpdate:
         self._unpaired: list[Item] = []
         self._unpaired_bytes = 0
         self._earlier: dict[int, str] = {}
-        # By the first fact that several equal entries continue, the other facts. One of the entries stands for all.
-        self._merged: dict[str, list[str]] = {}
-        self._absorbed: set[str] = set()
+        # The paired entries, by the facts of their earlier versions.
+        self._paired: dict[str, RevisionContent] = {}
+        # The revisions that bring back the facts whose entries have returned.
+        self._returns: list[ImportedChange] = []
         # The facts that ended when their next versions were stored, each with whether the report counts that.
         self._continued: dict[str, bool] = {}
         # The facts whose entries were deleted from the file.
         self._deleted: set[str] = set()
-        # The projects of other files' dismissed facts whose entries are now in this file, by fact id.
-        self._arrived: dict[str, str] = {}
         # The entries that were skipped because they were shared, each with its former private id.
         self._published: list[tuple[str, RevisionContent]] = []
         # The file's last entry with its position, and the entries to store in place of the file's, by position.
@@ -159,8 +157,7 @@ class DocumentUpdate:
     def _pair(self, tx: Tx) -> None:
         task = self._task
         pairing = EntryPairing(tx, task, self._known.now, self._kept_threads)
-        own = dict.fromkeys((*self._known.ids, *task.index.list_arrived(tx, task.name)))
-        unseen = (one for one in own if one not in self._seen and one not in self._undated)
+        unseen = (one for one in self._known.ids if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
         entries = [self._describe_new(tx, item) for item in self._unpaired]
         if task.guessed_codec:
@@ -176,12 +173,8 @@ class DocumentUpdate:
             )
         if unrelated:
             task.notice("a record replaces a different one with the same id; --name keeps two files apart")
-        for equal, (first, *others) in group_pairs(task, entries, pairs):
-            for new in equal:
-                self._earlier[_hash_entry(new.item)] = first
-            if len(equal) > 1:
-                self._merged[first] = others
-        task.decisions.claimed.update(self._earlier.values(), *self._merged.values())
+        self._earlier |= {_hash_entry(new.item): old.statement.fact.id for new, old in pairs.items()}
+        task.decisions.claimed.update(self._earlier.values())
 
     def _may_continue(self, old: OldEntry) -> bool:
         is_exported = "recorded_at" in get_origin(old.statement.entry) and not statements.find_document(old.part)
@@ -253,48 +246,38 @@ class DocumentUpdate:
         accepted: list[Part] = []
         verdicts: list[Verdict] = []
         for item, new in parts:
-            verdict = self._judge_part(judge, item, new)
+            earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
+            verdict = task.judge(judge, (item, new), earlier_id)
+            if earlier_id is not None and not verdict.reason:
+                self._paired[earlier_id] = verdict.new
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
-            if verdict.dismissed is not None:
-                self._note_dismissed(tx, verdict.dismissed)
+            if self._bring_back(tx, verdict):
+                continue
             if not verdict.reason:
                 verdict = section_origins.date_version(tx, verdict, task.origins.get(item.key))
                 verdict = section_origins.add_commit(verdict, task.request.published)
                 accepted.append((item, verdict.new))
             elif verdict.shared_id is not None:
                 self._published.append((verdict.shared_id, new))
-            if verdict.earlier or verdict.merged or verdict.revisions or verdict.shared_id:
+            if verdict.earlier or verdict.revisions or verdict.shared_id:
                 verdicts.append(verdict)
         stored = self._find_copies(tx, accepted, now)
         own = set(map(id, stored))
-        versions = []
-        for verdict in (one for one in verdicts if id(one.new) in own):
-            versions.append(self._build_version(tx, verdict, now))
-            for fact in verdict.merged:
-                version = self._build_version(tx, verdict._replace(earlier=fact, shared_id=None), now)
-                versions.append(structs.replace(version, revisions=(), is_merge=True))
-        return stored, tuple(versions)
+        return stored, tuple(self._build_version(tx, verdict, now) for verdict in verdicts if id(verdict.new) in own)
 
-    def _judge_part(self, judge: EntryJudge, item: Item, new: RevisionContent) -> Verdict:
-        earlier_id = self._earlier.get(_hash_entry(item)) if self._earlier else None
-        if earlier_id is None or earlier_id in self._absorbed:
-            return self._task.judge(judge, (item, new))
-        verdict = self._task.judge(judge, (item, new), earlier_id, self._merged.get(earlier_id, ()))
-        if earlier_id in self._merged and not verdict.reason:
-            self._absorbed.add(earlier_id)
-        if verdict.dropped_tags:
-            reason = f"its merged rows have more than {limits.TAGS_MAX} tags; their old facts keep them"
-            self._task.skip(f"{format_count(len(verdict.dropped_tags), 'tag')} of {item.where}", reason)
-        return verdict
-
-    def _note_dismissed(self, tx: Tx, fact: Fact) -> None:
-        """Note a dismissed entry that came from another file. It leaves no fact here for its next edit to find."""
-        task = self._task
-        origin = statements.find_document(statements.to_part(fact)) or task.name
-        place = task.index.read_arrivals(tx).get(fact.id) or entry_marks.hash_document(origin)
-        if place != entry_marks.hash_document(task.name):
-            self._arrived[fact.id] = fact.project
+    def _bring_back(self, tx: Tx, verdict: Verdict) -> bool:
+        """Give an entry that has returned unchanged its former fact. Return False if it needs a new one."""
+        lapsed = verdict.lapsed
+        last = (verdict.new, *verdict.revisions)[-1]
+        if lapsed is None or lapsed.id in self._seen or (lapsed.content, lapsed.key) != (last.content, last.key):
+            return False
+        if not _has_same_details(last, lapsed, self._task.name) or (lapsed.key and not _has_own_key(lapsed)):
+            return False
+        if change := document_endings.build_return(tx, lapsed):
+            self._returns.append(change)
+            self._seen.add(lapsed.id)
+        return change is not None
 
     def _build_version(self, tx: Tx, verdict: Verdict, now: str) -> NewVersion:
         new = verdict.new
@@ -347,12 +330,12 @@ class DocumentUpdate:
     async def finish(self, run: ImportRun) -> None:
         """Apply the collected changes. Call this after all entries are compared and stored."""
         task = self._task
+        task.stored += len(self._returns)
         if not task.request.dry_run:
-            await document_endings.mark_gone(task.ctx, list(self._arrived.items()), document=task.name)
+            await document_endings.commit_quietly(task.ctx, self._returns)
             if self._published:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.hash_shared_entries(tx, key, self._published))
-            await self._mark_retracted_gone()
             if self._continued:
                 await task.ctx.database.read(self._drop_unwritten_versions)
             if not task.request.restore_forgotten:
@@ -396,23 +379,6 @@ class DocumentUpdate:
         failed_keys = self._failed_keys - {None}
         current = (known for known in self._known.by_id.values() if known.is_current)
         return [known.id for known in current if known.id not in settled or known.key in failed_keys]
-
-    async def _mark_retracted_gone(self) -> None:
-        """Record the retracted sections that have left the file, since they may turn up edited in another."""
-        task = self._task
-        past = set(self._known.ids) - self._known.by_id.keys() - self._outlived - task.decisions.claimed
-        if not past or self._is_damaged or self._has_other_entries:
-            return
-
-        def read(tx: Tx) -> list[OldEntry]:
-            retracted = (one for one in sorted(past) if not tx.execute(_IS_KEPT, (one,)).fetchall())
-            return EntryPairing(tx, task, self._known.now, set()).read_entries(retracted)
-
-        entries = await task.ctx.database.read(read)
-        gone = [one.statement.fact for one in entries if one.statement.dismissal and one.part.key not in self._keys]
-        if gone:
-            await document_endings.mark_gone(task.ctx, [(fact.id, fact.project) for fact in gone])
-            task.decisions.expire_outlived()
 
     async def _end_missing(self, unseen: list[str]) -> None:
         task = self._task
@@ -514,8 +480,6 @@ class DocumentUpdate:
         return Passage(item.where)
 
     def _note_new(self, item: Item) -> Item:
-        if self._known.by_id:
-            self._new.add(item)
         self._unpaired_bytes += _measure(item)
         if self._unpaired_bytes <= IMPORT_HELD_BYTES_MAX:
             self._unpaired.append(item)
@@ -685,11 +649,18 @@ class DocumentUpdate:
         self._deleted = ending | self._outlived
         blocked = {fact.key for fact in gone if fact.id not in ending}
         endings = [
-            Ending(fact, self._hides_entry(fact))
+            Ending(fact, self._hides_entry(fact), self._find_merged(tx, fact, now))
             for fact in (*gone, *past)
             if fact.id in ending or (fact.key not in blocked and self._hides_entry(fact))
         ]
         return document_endings.decide_endings(tx, endings, now)
+
+    def _find_merged(self, tx: Tx, fact: Fact, now: str) -> str | None:
+        """Return the new version of another entry, if this fact's entry was edited to the same text."""
+        new = self._paired.get(fact.id)
+        equal_id = new and facts.find_duplicate(tx, new, now, self._task.ctx.caller.actor)
+        is_merged = equal_id and not self._continued.keys().isdisjoint(histories.list_earlier(tx, equal_id))
+        return equal_id if is_merged else None
 
     def _is_superseded(self, fact: Fact) -> bool:
         """Check whether an undated entry takes over the fact's key. The report does not count that as an end."""
@@ -710,10 +681,9 @@ class DocumentUpdate:
             if not self._is_damaged and not task.request.sheets and task.ctx.node_key.exists():
                 # The file is unchanged, so these facts are missing only because it is now read differently.
                 digest = file_parts.hide_digest(task.ctx.node_key, task.file_digest)
-                reread = task.index.list_stored_from(tx, task.name, digest) if self._new.compared else set()
+                reread = task.index.list_stored_from(tx, task.name, digest) if self._unpaired else set()
                 ending |= {fact.id for fact in gone if fact.id in reread}
-            ending.update(self._new.match_identities(gone, task.name, self._kept_threads))
-            ending.update(self._earlier.values(), *(self._merged[first] for first in self._absorbed))
+            ending.update(self._earlier.values())
         remaining = [fact for fact in gone if fact.id not in ending and fact.id not in self._outlived]
         if task.request.end_missing and not self._is_damaged:
             return ending | {fact.id for fact in remaining}

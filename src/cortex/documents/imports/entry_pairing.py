@@ -2,8 +2,8 @@
 
 import itertools
 import re
-from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from difflib import SequenceMatcher
 
@@ -11,7 +11,8 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.db.connect import Tx
-from cortex.documents.entries import document_facts, sentences, statements
+from cortex.documents.entries import document_facts, past, statements
+from cortex.documents.entries.pairing import Pairing
 from cortex.documents.entries.statements import StoredStatement
 from cortex.documents.formats import likeness
 from cortex.documents.formats.items import Item
@@ -32,8 +33,6 @@ _MOVES_TRIED = 3
 _TITLE = re.compile(r"([^:;(]{1,200}): [^:;(]{1,60}: ")
 _TITLE_LIKENESS_MIN = 0.8
 _CATEGORY_WORDS_MAX = 4
-# The order in which decisions apply to a merged entry. A dismissal is compared with the file's own text.
-_MERGE_ORDER = ("dismissed", "corrected", "none", "restated")
 
 
 @dataclass(eq=False)
@@ -91,19 +90,18 @@ class EntryPairing:
         present = [one for one in old if not one.is_loose]
         loose = [one for one in old if one.is_loose]
         pairs = self._pair_edits(new, present, is_same_file=False)
-        pairs |= _pair_splits([one for one in new if one not in pairs], present, pairs)
         new = [one for one in new if one not in pairs]
         if new and not self._kept_threads and self._has_vanished(present):
             pairs |= self._pair_moved_file(new, loose)
             new = [one for one in new if one not in pairs]
-        returned = _Matcher(new, loose, pairs)
+        taken = set(pairs.values())
+        returned = _Matcher(new, (one for one in loose if one not in taken))
         returned.match_by(lambda one: one.anchor, _is_back)
-        pairs |= returned.pairs
-        return pairs | self._pair_outlived([one for one in new if one not in pairs], pairs)
+        return pairs | returned.pairs
 
     def _pair_edits(self, new: list[NewEntry], old: list[OldEntry], *, is_same_file: bool) -> Pairs:
         """Pair the entries of two versions of one file. The most certain evidence comes first."""
-        matcher = _Matcher(new, old, {})
+        matcher = _Matcher(new, old)
         matcher.match_by(lambda one: one.anchor and (one.anchor, one.body))
         matcher.match_by(lambda one: one.anchor and _is_distinctive(one.body) and one.body, _has_same_date)
         # Equal headings are numbered, so a section that is added above the others takes over one of their anchors.
@@ -134,7 +132,7 @@ class EntryPairing:
         clues = task.decisions.read_past(self._tx, task.project).read_clues(self._tx)
         votes: Counter[str] = Counter()
         for entry in new[:IMPORT_COMPARED_MAX]:
-            for clue in statements.list_clues(entry.part, statements.find_document(entry.part)):
+            for clue in past.list_clues(entry.part):
                 votes.update(itertools.islice(reversed(clues.get(clue, {})), _CANDIDATES_MAX))
         others = [name for name, _ in votes.most_common(_MOVES_TRIED + 1) if name != task.name]
         recent = times.add_seconds(self._now, seconds=-MOVED_WITHIN_SECONDS)
@@ -162,56 +160,25 @@ class EntryPairing:
     def _read_vanished(self, name: str) -> list[OldEntry]:
         """Return a file's statements if all of them have left it."""
         task = self._task
-        fact_ids = task.index.list_last_seen(self._tx, name)
+        fact_ids = task.index.list_ids(self._tx, name)
         if document_facts.has_present_entry(self._tx, fact_ids, self._now):
             return []
         old = self.read_entries(one for one in fact_ids if one not in task.decisions.claimed)
         return old if self._has_vanished(old) else []
 
-    def _pair_outlived(self, new: list[NewEntry], taken: Pairs) -> Pairs:
-        """Pair entries with the decisions that have outlived their files. A held entry leaves no fact where it goes."""
-        if not new:
-            return {}
-        past = self._task.decisions.read_past(self._tx, self._task.project)
-        found = (past.list_outlived(self._tx, entry.body, self._now)[-_CANDIDATES_MAX:] for entry in new)
-        ids = set(itertools.chain.from_iterable(found)) - self._task.decisions.claimed
-        old = self.read_entries(sorted(ids - {one.statement.fact.id for one in taken.values()}))
-        pairs = self._pair_edits(new, old, is_same_file=True)
-        return {ours: theirs for ours, theirs in pairs.items() if _has_same_core(ours, theirs)}
 
-
-class _Matcher:
-    """Gives each new entry at most one of the old ones."""
-
-    def __init__(self, new: Sequence[NewEntry], old: Sequence[OldEntry], taken: Pairs) -> None:
-        used = set(taken.values())
-        self._old = dict.fromkeys(one for one in old if one not in used)
-        self._new = dict.fromkeys(new if self._old else ())
-        self.pairs: Pairs = {}
+class _Matcher(Pairing[NewEntry, OldEntry]):
+    """The ways to recognize an entry of an imported file."""
 
     def match_by(
         self, identify: Callable[[_Side], Hashable], fits: Callable[[NewEntry, OldEntry], bool] | None = None
     ) -> None:
-        if not self._new:
-            return
-        index: dict[Hashable, deque[OldEntry]] = defaultdict(deque)
-        for old in self._old:
-            if identity := identify(old):
-                index[identity].append(old)
-        for new in list(self._new) if index else ():
-            waiting = index.get(identify(new), deque())
-            for old in itertools.islice(waiting, _CANDIDATES_MAX):
-                if fits is None or fits(new, old):
-                    waiting.remove(old)
-                    self._add(new, old)
-                    break
+        self.match(lambda new: [identify(new)], lambda old: [identify(old)], fits)
 
     def match_values(self) -> None:
         """Pair a row with one that has all its values, whatever happened to the columns."""
-        if not self._new:
-            return
-        rows = [old for old in self._old if old.part.is_record]
-        cells = {new: record_values.collect_cells(new.body) for new in self._new if rows and new.part.is_record}
+        rows = [old for old in self.old if old.part.is_record]
+        cells = {new: record_values.collect_cells(new.body) for new in self.new if rows and new.part.is_record}
         holders: dict[Words, list[NewEntry]] = defaultdict(list)
         for new, own in cells.items():
             for words in own:
@@ -220,73 +187,41 @@ class _Matcher:
             values = record_values.collect_values(old.body)
             for new in min((holders[words] for words in values), key=len, default=[])[:_CANDIDATES_MAX]:
                 has_other_id = old.anchor and new.anchor
-                if new in self._new and values <= cells[new] and not has_other_id and _has_same_date(new, old):
-                    self._add(new, old)
+                if new in self.new and values <= cells[new] and not has_other_id and _has_same_date(new, old):
+                    self.add(new, old)
                     break
 
     def match_entries(self, name: str, kept_threads: set[str | None]) -> None:
-        if not (self._new and self._old):
+        if not (self.new and self.old):
             return
         entries = NewEntries()
         by_item: dict[int, NewEntry] = {}
-        for new in self._new:
+        for new in self.new:
             item = structs.replace(new.item, content=new.part.content)
             by_item[id(item)] = new
             entries.add(item)
-        by_id = {old.statement.entry.id: old for old in self._old}
-        for fact_id, found in entries.match([old.statement.entry for old in self._old], name, kept_threads).items():
-            if by_item.get(id(found)) in self._new and not _is_other_row(by_item[id(found)], by_id[fact_id]):
-                self._add(by_item[id(found)], by_id[fact_id])
+        by_id = {old.statement.entry.id: old for old in self.old}
+        for fact_id, found in entries.match([old.statement.entry for old in self.old], name, kept_threads).items():
+            if by_item.get(id(found)) in self.new and not _is_other_row(by_item[id(found)], by_id[fact_id]):
+                self.add(by_item[id(found)], by_id[fact_id])
 
     def match_sections(self) -> None:
         """Pair a section whose heading and text both changed. It must have kept a sentence or its place in the file."""
         index: dict[Hashable, list[OldEntry]] = defaultdict(list)
-        for old in self._old if self._new else ():
+        for old in self.old if self.new else ():
             was_in_place = not (old.is_loose or old.statement.dismissal)
             for trace in _list_traces(old, old.statement.entry.meta if was_in_place else None):
                 index[trace].append(old)
-        for new in list(self._new) if index else ():
+        for new in list(self.new) if index else ():
             traces = _list_traces(new, new.item.meta)
-            counts = Counter(old for trace in traces for old in index[trace][:_CANDIDATES_MAX] if old in self._old)
+            counts = Counter(old for trace in traces for old in index[trace][:_CANDIDATES_MAX] if old in self.old)
             if found := next((old for old, _ in counts.most_common(_CANDIDATES_MAX) if _are_alike(new, old)), None):
-                self._add(new, found)
-
-    def _add(self, new: NewEntry, old: OldEntry) -> None:
-        self.pairs[new] = old
-        del self._new[new]
-        del self._old[old]
-
-
-def group_pairs(task: ImportTask, entries: list[NewEntry], pairs: Pairs) -> Iterator[tuple[list[NewEntry], list[str]]]:
-    """Yield each group of equal entries, which become one fact, with the ids of the facts that it continues."""
-    groups: dict[Hashable, list[NewEntry]] = defaultdict(list)
-    for new in entries if pairs else ():
-        item = new.item
-        place = (task.choose_project(item), item.key, item.thread, item.seq)
-        groups[place, new.part.content, item.type, item.valid_from, item.valid_until].append(new)
-    for equal in groups.values():
-        olds = [pairs[new].statement for new in equal if new in pairs]
-        olds.sort(key=lambda old: (_MERGE_ORDER.index(old.decision), old.fact.recorded_at))
-        if olds:
-            yield equal, [old.fact.id for old in olds]
+                self.add(new, found)
 
 
 def _has_lost_heading(new: NewEntry, old: OldEntry) -> bool:
     """Check whether a section became the file's opening. Earlier versions read some front matter as a heading."""
     return new.anchor == "#" and new.body.endswith((f" {old.body}", f"\n{old.body}"))
-
-
-def _pair_splits(new: list[NewEntry], old: list[OldEntry], pairs: Pairs) -> Pairs:
-    """Pair the entries that took over sentences of a dismissed one, as they do when a heading is put in between."""
-    remaining = {theirs: ours.body for ours, theirs in pairs.items()}
-    owners: dict[Words, OldEntry] = {}
-    for one in old:
-        if new and one.statement.dismissal and not one.part.is_record and one.part.thread is None:
-            moved = set(statements.list_distinctive(one.body)) - sentences.collect(remaining.get(one, ""))
-            owners |= dict.fromkeys(moved, one)
-    if not owners:
-        return {}
-    return {one: owners[words] for one in new for words in sorted(sentences.collect(one.body)) if words in owners}
 
 
 def _keep_last_version(old: list[OldEntry]) -> list[OldEntry]:
@@ -301,7 +236,9 @@ def _rate_pairs(pairs: Pairs) -> tuple[int, int]:
 
 
 def _list_traces(side: _Side, meta: dict[str, object] | None) -> list[Hashable]:
-    return [str((meta or {}).get("line")), *statements.list_distinctive(side.body)] if side.part.is_section else []
+    if not side.part.is_section:
+        return []
+    return [str((meta or {}).get("line")), *filter(text_lines.is_distinctive, text_lines.collect_lines(side.body))]
 
 
 def _is_distinctive(text: str) -> bool:
@@ -322,12 +259,6 @@ def _is_taken_over(new: NewEntry, old: OldEntry, recent: str) -> bool:
 def _is_back(new: NewEntry, old: OldEntry) -> bool:
     """Check an entry under the anchor of a deleted one. A decision about that one applies whatever the new text is."""
     return not old.statement.has_lapsed or _are_alike(new, old)
-
-
-def _has_same_core(new: NewEntry, old: OldEntry) -> bool:
-    if old.part.is_record and record_values.collect_values(old.body) <= record_values.collect_cells(new.body):
-        return True
-    return _are_alike(new, old) and not sentences.collect(new.body).isdisjoint(statements.list_distinctive(old.body))
 
 
 def _is_other_row(new: NewEntry, old: OldEntry) -> bool:

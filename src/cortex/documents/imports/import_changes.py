@@ -9,7 +9,6 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.documents.entries import versions
-from cortex.documents.imports import dismissed_copies
 from cortex.documents.imports.import_task import ImportTask
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
@@ -75,8 +74,6 @@ class NewVersion(Struct, frozen=True, kw_only=True):
     revisions: tuple[RevisionContent, ...]
     earlier_id: str | None
     ending: ImportedChange | None
-    # True if the fact stands for another entry too, which may have given it a pin.
-    is_merge: bool = False
 
 
 class VersionsImported(Command[ImportRun], frozen=True, kw_only=True, tag="versions_imported"):
@@ -110,7 +107,7 @@ def _complete_version(tx: Tx, log: LogAppender, version: NewVersion) -> None:
     if version.earlier_id is None:
         return
     versions.continue_statement(tx, log, version.earlier_id, version.id, version.project)
-    if not (version.is_merge or pins.is_pinned(tx, log, version.earlier_id)):  # its key may have brought another's pin
+    if not pins.is_pinned(tx, log, version.earlier_id):  # its key may have brought another's pin
         pins.set_pinned(tx, log, version.id, version.project, pinned=False)
 
 
@@ -138,17 +135,10 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
 
     facts: tuple[tuple[str, str], ...]
     is_gone: bool
-    # The document that has the entries now, if that is known.
-    document: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id, project in self.facts:
-            if self.document is None:
-                entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
-            elif marks.can_mark(tx, log.actor):
-                marks.write_mark(tx, log, ENTRY_GONE, fact_id, project, entry_marks.hash_document(self.document))
-        if self.is_gone and self.document is None:
-            dismissed_copies.join_moved(tx, log, self.facts)
+            entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
 
 
 class RestoreAnnounced(Command[None], frozen=True, kw_only=True, tag="restore_announced"):

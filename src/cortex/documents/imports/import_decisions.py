@@ -1,6 +1,5 @@
 """Puts each entry of an imported file to `rule.decide`, and builds the revisions that follow from the outcome."""
 
-from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -8,23 +7,23 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
-from cortex.documents.entries import rule, sentences, statements, versions
-from cortex.documents.entries.rule import OVERRULES_KEY, Outcome, Statement
-from cortex.documents.entries.statements import HELD_BACK_KEY, PastEntries, StoredStatement, to_part
-from cortex.documents.imports import dismissed_copies
-from cortex.documents.imports.dismissed_copies import DismissedEntries, Original
+from cortex.documents.entries import rule, statements, versions
+from cortex.documents.entries.past import PastEntries
+from cortex.documents.entries.rule import Action
+from cortex.documents.entries.statements import HELD_BACK_KEY, StoredStatement, to_part
+from cortex.ledger.mark_entries import OVERRULES_KEY
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
+from cortex.memory.erasure import record_values
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import entry_marks, file_parts, lookup
-from cortex.memory.facts.text_lines import Words
+from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, Fact, RevisionContent
 from cortex.memory.versions import histories, replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.facts import holding_back
 
-_HELD_BACK = "has sentences that were retracted here, which are held back"
 # An entry without an earlier version in its file is compared with this many facts that once had its text.
 SAME_TEXTS_MAX = 50
 
@@ -50,8 +49,8 @@ class Verdict(NamedTuple):
     """What to do with an entry: store `new`, or skip it for a `reason`.
 
     `revisions` follow `new` at once, and repeat a person's changes. It continues the fact `earlier`, or the private
-    fact `shared_id` that was shared. `kept` is a fact that already stands for the entry, and `dismissed`
-    one whose dismissal holds it back. It also continues the `merged` facts, whose entries were edited to equal it.
+    fact `shared_id` that was shared. `kept` is a fact that already stands for the entry. `lapsed` is the last revision
+    before `earlier` ended, if the entry is back in its place.
     """
 
     new: RevisionContent
@@ -61,10 +60,7 @@ class Verdict(NamedTuple):
     earlier: Fact | None = None
     shared_id: str | None = None
     kept: str | None = None
-    dismissed: Fact | None = None
-    merged: tuple[Fact, ...] = ()
-    # The tags that the merged facts had beyond the limit.
-    dropped_tags: tuple[str, ...] = ()
+    lapsed: Fact | None = None
 
 
 class UserDecisions:
@@ -73,7 +69,6 @@ class UserDecisions:
     def __init__(self) -> None:
         self._past: dict[str, PastEntries] = {}
         self._may_exist: dict[str, bool] = {}
-        self._dismissed: dict[str, DismissedEntries] = {}
         self._forgotten: ForgottenLines | None = None
         # The facts that an entry of this import continues. No second entry may.
         self.claimed: set[str] = set()
@@ -91,16 +86,6 @@ class UserDecisions:
     async def save_learned(self, ctx: Context) -> None:
         if self._forgotten is not None:
             await holding_back.save_learned(ctx, self._forgotten)
-
-    def read_dismissed(self, tx: Tx, project: str, now: str) -> DismissedEntries:
-        if project not in self._dismissed:
-            self._dismissed[project] = DismissedEntries(tx, project, now)
-        return self._dismissed[project]
-
-    def expire_outlived(self) -> None:
-        """Let the next files of this import see the entries that have just left theirs."""
-        for past in self._past.values():
-            past.expire_outlived()
 
     def read_past(self, tx: Tx, project: str) -> PastEntries:
         past = self._past.setdefault(project, PastEntries(project))
@@ -122,8 +107,11 @@ class EntryJudge:
     def judge(self, new: RevisionContent, earlier_id: str | None = None) -> Verdict:
         """Decide about an entry. `earlier_id` is the fact of its earlier version, if the file shows which that is."""
         verdict = self._judge_entry(new, earlier_id)
-        original = None if verdict.reason or verdict.kept else self._find_original(verdict)
-        return verdict if original is None else self._hold_back_copied(verdict, original)
+        if verdict.reason or verdict.kept or verdict.earlier or isinstance(new, RestoredFact):
+            return verdict
+        past = self._read_past(new.project)
+        dismissed = past.find_dismissed(self._tx, to_part(verdict.new), self._now) if past else None
+        return verdict if dismissed is None or self.is_stored(verdict.new) else Verdict(new, dismissed.reason)
 
     def judge_whole(self, new: RevisionContent) -> Verdict:
         """Decide about an entry only by the facts that had its whole text, not by larger ones with its sentences."""
@@ -133,36 +121,6 @@ class EntryJudge:
             return Verdict(new)
         return self._judge_text(new, None)
 
-    def _find_original(self, verdict: Verdict) -> Original | None:
-        """Find a dismissed entry, outside this entry's own history, from which it has taken sentences."""
-        last = (verdict.new, *verdict.revisions)[-1]
-        if isinstance(last, RestoredFact) or not self._read_past(last.project):
-            return None
-        part = to_part(last)
-        if not dismissed_copies.is_prose(part):
-            return None
-        dismissed = self._decisions.read_dismissed(self._tx, last.project, self._now)
-        if not dismissed:
-            return None
-
-        def is_current(words: Words) -> bool:
-            return bool(self._forgotten.find_holders(self._tx, words, last.project))
-
-        before = statements.split_label(to_part(verdict.earlier))[1] if verdict.earlier else ""
-        original = dismissed.find_original(self._tx, part, before, is_current)
-        return None if original is None or self.is_stored(verdict.new) else original
-
-    def _hold_back_copied(self, verdict: Verdict, original: Original) -> Verdict:
-        last = (verdict.new, *verdict.revisions)[-1]
-        label, body = statements.split_label(to_part(last))
-        outcome = rule.decide(Statement("", "", retracted=original.dismissed), body)
-        if outcome.action == "hold":
-            return Verdict(verdict.new, original.statement.dismissal or "it was retracted here")
-        rest = structs.replace(last, content=label + outcome.text, salt=self._ctx.new_salt())
-        if last.content == verdict.new.content:  # a corrected text remains the person's
-            rest = _add_to_meta(rest, HELD_BACK_KEY, original.statement.fact.id)
-        return verdict._replace(revisions=(*verdict.revisions[:-1], rest), notices=(*verdict.notices, _HELD_BACK))
-
     def _judge_entry(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
         rest = self._remove_forgotten(new, earlier_id)
         shared = self._find_shared(new, rest) if self._ctx.settings.is_private_file else None
@@ -171,9 +129,8 @@ class EntryJudge:
             return Verdict(new)
         if self.is_stored(new):
             return self._keep_stored(new)
-        removal = "retracted" if rest is not new and self._forgotten.is_only_dismissed(new) else "forgotten"
         if rest is None:
-            return Verdict(new, f"it was {removal} here")
+            return Verdict(new, "it was forgotten here")
         if shared is not None and shared[1]:
             return Verdict(new, "it was shared", shared_id=shared[0])
         if isinstance(new, RestoredFact) and isinstance(rest, RestoredFact):
@@ -187,7 +144,7 @@ class EntryJudge:
         if shared is not None and not verdict.reason:
             verdict = self._note_shared(verdict, shared[0])
         if rest is not new:
-            notice = f"still has lines that were {removal} here, which are held back; delete them from the file"
+            notice = "still has lines that were forgotten here, which are held back; delete them from the file"
             verdict = verdict._replace(notices=(*verdict.notices, notice))
         return verdict
 
@@ -207,55 +164,10 @@ class EntryJudge:
         notice = f"was edited after it was shared as {shared_id[-8:]}; `cortex private share` publishes the new text"
         return verdict._replace(new=new, revisions=tuple(revisions), notices=(*verdict.notices, notice))
 
-    def overrule(self, new: RevisionContent, earlier_id: str | None, merged_ids: Sequence[str]) -> Verdict:
+    def ignore_decisions(self, new: RevisionContent, earlier_id: str | None) -> Verdict:
         """Store an entry as it is, whatever was decided about it."""
         history = lookup.read_history(self._tx, earlier_id) if earlier_id and not self.is_stored(new) else []
-        if not history:
-            return Verdict(new)
-        merged = tuple(statement.fact for statement in self._read_statements(merged_ids))
-        return self._merge_details(Verdict(new, earlier=history[-1], merged=merged))
-
-    def merge(self, verdict: Verdict, fact_ids: Sequence[str]) -> Verdict:
-        """Let an entry continue further facts, whose entries were edited to equal it. The decisions about all apply."""
-        if verdict.reason or verdict.kept:
-            return verdict
-        for other in self._read_statements(fact_ids):
-            last = (verdict.new, *verdict.revisions)[-1]
-            # The other entry is gone, so its fact needs a next version even if the text is the same.
-            step = self._continue(last, other._replace(has_lapsed=True))
-            if step.dismissed:
-                return step._replace(new=verdict.new)
-            # The review can ask about only one overruled correction. A fact that is not continued stays the person's.
-            if len(step.revisions) > 1 and len(verdict.revisions) > 1:
-                continue
-            if step.revisions:
-                notices = tuple(dict.fromkeys((*verdict.notices, *step.notices)))
-                verdict = verdict._replace(revisions=(*verdict.revisions[:-1], *step.revisions), notices=notices)
-            if step.earlier:
-                verdict = verdict._replace(merged=(*verdict.merged, other.fact))
-        return self._merge_details(verdict)
-
-    def _merge_details(self, verdict: Verdict) -> Verdict:
-        """Repeat a person's changes to the details of all merged facts, so that the latest wins."""
-        if not verdict.merged:
-            return verdict
-        fact_ids = [fact.id for fact in (verdict.earlier, *verdict.merged) if fact]
-        kept = [statement for statement in self._read_statements(fact_ids) if not statement.dismissal]
-        if not kept:
-            return verdict
-        edits = sorted((edit for statement in kept for edit in statement.edits), key=lambda edit: edit[1].recorded_at)
-        last = (verdict.new, *verdict.revisions)[-1]
-        repeated = structs.replace(_repeat_details(last, kept[0]._replace(edits=edits)), key=last.key)
-        if kept[0].decision == "corrected":  # the text remains the person's, even if sentences are held back
-            repeated = _remove_from_meta(repeated, HELD_BACK_KEY)
-        if repeated != last:
-            repeated = structs.replace(repeated, salt=self._ctx.new_salt())
-            verdict = verdict._replace(revisions=(*verdict.revisions[:-1], repeated))
-        tags, _ = repeat_labels(msgspec.json.decode(verdict.new.tags), {}, edits)
-        return verdict._replace(dropped_tags=tuple(tags[: -limits.TAGS_MAX]))
-
-    def _read_statements(self, fact_ids: Sequence[str]) -> list[StoredStatement]:
-        return [found for one in fact_ids if (found := statements.read_statement(self._tx, one, self._now))]
+        return Verdict(new, earlier=history[-1] if history else None)
 
     def is_stored(self, new: RevisionContent) -> bool:
         return restored_facts.is_known(self._tx, new, self._now, self._ctx.caller.actor)
@@ -302,7 +214,7 @@ class EntryJudge:
             return self._continue(new, earlier)
         same = self._find_same(new)
         if same is not None and same.decision == "dismissed":
-            return Verdict(new, same.dismissal, dismissed=same.fact)
+            return Verdict(new, same.dismissal)
         if earlier is not None:
             return self._continue(new, earlier)
         if same is None or histories.list_later(self._tx, same.fact.id):
@@ -314,7 +226,7 @@ class EntryJudge:
             return Verdict(new)
         # The entry is a copy of one that was corrected. Each file has a fact for its section, but they share a row's.
         if to_part(new).is_section and new.key != same.entry.key:
-            return self._continue(new, same)._replace(earlier=None)
+            return self._continue(new, same)._replace(earlier=None, lapsed=None)
         return _skip_revised(new, same)
 
     def _find_same(self, new: RevisionContent) -> StoredStatement | None:
@@ -339,95 +251,53 @@ class EntryJudge:
         return statement
 
     def _continue(self, new: RevisionContent, earlier: StoredStatement) -> Verdict:
-        if self._is_untouched(earlier, new.key):
-            return Verdict(new, earlier=earlier.fact)
+        fact = earlier.fact
+        if fact.resolved and fact.verdict != "verified":
+            earlier = earlier._replace(decision="dismissed", dismissal="it was resolved as false here")
         part = to_part(new)
         body = statements.split_label(part)[1]
-        source, statement = self._describe(earlier, body)
-        statement = statement._replace(is_record=part.is_record)
-        if part.is_record and statement.decision == "dismissed":
-            has_same_subject = part.identify_record() == to_part(earlier.entry).identify_record()
-            body = statement.last_read if has_same_subject else body
-        has_moved = source is not earlier or not (earlier.edits and _is_in_place(new, earlier.entry))
-        outcome = rule.decide(statement, body, has_moved=has_moved)
-        if outcome.action == "add" and outcome.text == body:
-            return Verdict(new)
-        if outcome.action == "add":
-            return self._build_version(new, source._replace(edits=[]), outcome)
-        if outcome.action == "hold":
-            return Verdict(new, source.dismissal or "it was retracted here", dismissed=source.fact)
-        if outcome.action == "keep":
-            return _skip_revised(new, earlier)
-        return self._build_version(new, source, outcome)._replace(earlier=earlier.fact)
-
-    def _is_untouched(self, earlier: StoredStatement, key: str | None) -> bool:
-        """Check that no decision applies to a statement, so that an entry with this key continues it as it is."""
-        fact = earlier.fact
-        if earlier.decision != "none" or earlier.edits or fact.resolved or fact.content != earlier.entry.content:
-            return False
-        if earlier.has_lapsed and key == fact.key:  # a person may have used the key since
-            return False
-        return OVERRULES_KEY not in (fact.meta or ()) and not statements.may_have_earlier_decisions(self._tx, fact.id)
-
-    def _describe(self, earlier: StoredStatement, body: str) -> tuple[StoredStatement, Statement]:
-        """Describe a statement with the decisions in its whole history. Also return the version that they are from."""
-        if earlier.fact.resolved and earlier.fact.verdict != "verified":
-            earlier = earlier._replace(decision="dismissed", dismissal="it was resolved as false here")
         statement = earlier.describe()
-        if statement.last_read == body or not statements.may_have_earlier_decisions(self._tx, earlier.fact.id):
-            return earlier, statement
-        source = earlier
-        retracted: frozenset[Words] = frozenset()
-        for version in statements.list_earlier(self._tx, earlier, self._now):
-            described = version.describe()
-            if version.decision == "dismissed":
-                retracted |= sentences.collect(described.last_read) | sentences.collect(described.text)
-            elif retracted:
-                retracted -= sentences.collect(described.text)
-            if described.last_read == body and earlier.decision == "none":
-                # The file went back to a text that was corrected, so the correction applies again.
-                source = version if version.decision == "corrected" else earlier
-        if retracted:
-            return earlier, statement._replace(retracted=retracted - sentences.collect(statement.text))
-        return source, source.describe()
+        if earlier.dismissal and part.is_record and _is_same_row(part, to_part(earlier.entry)):
+            return Verdict(new, earlier.dismissal)
+        is_in_place = _is_in_place(new, earlier.entry)
+        action = rule.decide(statement, body, has_moved=not (earlier.edits and is_in_place))
+        if action == "add":
+            return Verdict(new)
+        if action == "hold":
+            return Verdict(new, earlier.dismissal)
+        if action == "keep":
+            return _skip_revised(new, earlier)
+        verdict = self._build_version(new, earlier, action)._replace(earlier=fact)
+        if earlier.has_lapsed and is_in_place and fact.retired_at is None:
+            return verdict._replace(lapsed=lookup.read_history(self._tx, fact.id)[-2])
+        return verdict
 
-    def _build_version(self, new: RevisionContent, earlier: StoredStatement, outcome: Outcome) -> Verdict:
+    def _build_version(self, new: RevisionContent, earlier: StoredStatement, action: Action) -> Verdict:
         """Build the revisions that repeat a person's changes. The entry itself is stored first, as it was read."""
+        fact = earlier.fact
         last = _repeat_details(new, earlier)
-        notices = []
-        label, body = statements.split_label(to_part(new))
-        if outcome.text != body:
-            has_label = earlier.fact.content.startswith(statements.split_label(to_part(earlier.entry))[0].rstrip())
-            needs_label = has_label or earlier.dismissal or outcome.is_files_own
-            last = structs.replace(last, content=(label if needs_label else "") + outcome.text)
-            if earlier.decision == "corrected" and not outcome.is_files_own:
+        notices = [rule.RETURNED] if earlier.dismissal else []
+        if action == "follow" and fact.content != earlier.entry.content:
+            has_label = fact.content.startswith(statements.split_label(to_part(earlier.entry))[0].rstrip())
+            label = statements.split_label(to_part(new))[0] if has_label else ""
+            last = structs.replace(last, content=label + earlier.describe().text)
+            if earlier.decision == "corrected":
                 notices.append("was revised here, and keeps the revised text")
             else:
                 last = _add_to_meta(last, HELD_BACK_KEY, 1)
-                notices.append(_HELD_BACK)
-        if last.key == earlier.fact.key and (holder := statements.find_replacement(self._tx, earlier.fact, self._now)):
+        if last.key == fact.key and (holder := statements.find_replacement(self._tx, fact, self._now)):
             if statements.find_anchor(to_part(new)) is None:
-                notices.append(f"has changed, and replaces fact {holder[-8:]}, which was stored under its key")
+                notices = [f"has changed, and replaces fact {holder[-8:]}, which was stored under its key"]
             else:
                 last = structs.replace(last, key=str(last.key)[: limits.KEY_CHARS_MAX - len(_SECOND_KEY)] + _SECOND_KEY)
-                notices.append(f"has changed, and is stored next to fact {holder[-8:]}, which had replaced it")
+                notices = [f"has changed, and is stored next to fact {holder[-8:]}, which had replaced it"]
         revisions = [] if last == new else [last]
-        is_too_long = len(last.content.encode()) > limits.CONTENT_BYTES_MAX
-        overruled = earlier.fact.content if outcome.overrules or is_too_long else self._find_overruled(earlier.fact)
-        if overruled is not None and overruled != last.content:
-            last = structs.replace(last, content=new.content) if is_too_long else last
-            revisions = [structs.replace(_repeat_details(new, earlier), content=overruled, key=last.key)]
-            revisions.append(_add_to_meta(last, OVERRULES_KEY, 2))
-            notices = ["has changed where it was revised here; `cortex review` asks which text is right"]
+        correction = versions.find_correction(self._tx, fact, action)
+        if correction is not None and correction.content != last.content:
+            revisions = [structs.replace(last, content=correction.content), _add_to_meta(last, OVERRULES_KEY, 2)]
+            notices.append(rule.OVERRULED)
         salted = tuple(structs.replace(one, salt=self._ctx.new_salt()) for one in revisions)
         return Verdict(new, notices=tuple(notices), revisions=salted)
-
-    def _find_overruled(self, fact: Fact) -> str | None:
-        """Return the correction that a file overruled, if the review has yet to ask about it."""
-        if OVERRULES_KEY not in (fact.meta or ()) or versions.is_reviewed(self._tx, fact.id):
-            return None
-        overruled = entry_marks.find_overruled(self._tx, fact.id)
-        return None if overruled is None else overruled.content
 
 
 def repeat_labels(
@@ -466,19 +336,18 @@ def _add_to_meta(new: RevisionContent, name: str, value: int | str) -> RevisionC
     return structs.replace(new, meta=fields.encode_meta({**msgspec.json.decode(new.meta or "{}"), name: value}))
 
 
-def _remove_from_meta(new: RevisionContent, name: str) -> RevisionContent:
-    meta = msgspec.json.decode(new.meta or "{}")
-    if meta.pop(name, None) is None:
-        return new
-    return structs.replace(new, meta=fields.encode_meta(meta))
-
-
 def _skip_revised(new: RevisionContent, statement: StoredStatement) -> Verdict:
     fact = statement.fact
     is_held_back = statement.decision != "corrected" and HELD_BACK_KEY in (fact.meta or ())
     return Verdict(
         new, f"it was {'partly retracted' if is_held_back else 'revised'} here (fact {fact.id[-8:]})", kept=fact.id
     )
+
+
+def _is_same_row(new: FilePart, old: FilePart) -> bool:
+    """Check whether a row differs only in its status or its columns."""
+    has_all_values = record_values.collect_values(old.content) <= record_values.collect_cells(new.content)
+    return has_all_values or new.identify_record() == old.identify_record()
 
 
 def _has_same_identity(new: RevisionContent, entry: Fact) -> bool:

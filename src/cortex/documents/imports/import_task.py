@@ -2,7 +2,7 @@
 
 import hashlib
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -12,6 +12,7 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.sensitive import credentials
 from cortex.db.connect import Tx
+from cortex.documents.entries import rule
 from cortex.documents.entries.document_facts import OPEN_ENDED, DocumentIndex
 from cortex.documents.formats import readers
 from cortex.documents.formats.items import Entry, Item, Notice, Passage, Skip
@@ -158,27 +159,25 @@ class ImportTask:
         self.personal += bool(fact.personal)
         return fact
 
-    def judge(
-        self, judge: EntryJudge, part: Part, earlier_id: str | None = None, merged_ids: Sequence[str] = ()
-    ) -> Verdict:
+    def judge(self, judge: EntryJudge, part: Part, earlier_id: str | None = None) -> Verdict:
         """Decide about a part, and report it if the user's decisions change or skip it."""
         item, new = part
         if self.request.restore_forgotten:
-            return judge.overrule(new, earlier_id, merged_ids)
+            return judge.ignore_decisions(new, earlier_id)
         verdict = judge.judge(new, earlier_id)
-        # A turn that was read as a row has other words now, so a comparison of sentences would miss a decision.
+        # A turn that was read as a row has other words now, so it only seems to have changed.
         was_row = verdict.earlier is not None and verdict.earlier.thread is None and new.thread is not None
         # A turn with a new number may be paired with the one that had that number.
         has_moved = item.previous is not None and item.previous.seq != item.seq and item.previous.thread == item.thread
-        is_open = was_row or has_moved or not (verdict.reason or verdict.earlier or verdict.revisions)
+        # Reading more of a row's columns is no change of the file, so it must not overrule a correction.
+        overrules = rule.OVERRULED in verdict.notices
+        is_open = was_row or has_moved or overrules or not (verdict.reason or verdict.earlier or verdict.revisions)
         for former in self._read_as_before(item, new) if is_open else ():
             before = judge.judge(former)
             # A corrected fact stands for only one of the rows that had its text.
-            if before.reason and not (before.kept and item.distinction) and not judge.is_stored(new):
+            if before.reason and not (before.kept and item.distinction and not overrules) and not judge.is_stored(new):
                 verdict = before
                 break
-        if merged_ids:
-            verdict = judge.merge(verdict, merged_ids)
         if verdict.reason:
             self.skip(item.where, f"{verdict.reason}; --restore-forgotten stores it again", loss=False)
         for notice in verdict.notices:

@@ -1,6 +1,5 @@
 """The facts from earlier imports of a file, as hashes by which an unchanged entry finds its fact."""
 
-from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 import msgspec
@@ -10,8 +9,8 @@ from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts, statements
 from cortex.documents.formats import document_names
 from cortex.documents.formats.items import Item
-from cortex.documents.formats.notes import markdown
 from cortex.documents.imports.import_task import EXPORT_KEYS, ImportTask
+from cortex.memory.changes.facts import compute_duplicate_key
 from cortex.memory.facts import file_parts, lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY
@@ -21,20 +20,21 @@ from cortex.ops import fields
 _UNDATED_SECONDS = 300
 _COLUMNS = (
     "r.fact_id, r.number, p.name, r.content, r.type, r.key, r.thread, r.seq, r.valid_from, r.valid_until, r.tags,"
-    " r.source, r.confidence, r.meta, r.recorded_at"
+    " r.source, r.confidence, r.meta, r.recorded_at, r.project_id, r.fingerprint"
 )
 
 
 class KnownFact(NamedTuple):
-    """A fact from an earlier import of the file, without its text. `statement` and `details` are hashes.
+    """A fact from an earlier import of the file, without its text. `statement` is its fingerprint.
 
-    `has_file_date` is true if its date came from this file alone, and the user has not changed the fact.
+    `has_file_date` is true if its date came from this file alone, and it `is_edited` if it differs from its entry.
     """
 
     id: str
     revision: int
     key: str | None
     valid_from: str
+    valid_until: str | None
     is_current: bool
     statement: int
     details: int
@@ -54,20 +54,32 @@ class KnownFacts:
         self.by_origin: dict[str, tuple[KnownFact, object]] = {}
         # The hashed details of those facts by their local id, without the record of their origin.
         self._exported_details: dict[str, int] = {}
-        self._by_entry: dict[int, KnownFact] = {}
+        # By the hash and the dates of an entry.
+        self._by_entry: dict[tuple[int, str | None, str | None], KnownFact] = {}
+        self._project_ids: dict[str, int] = {}
+        # The key of a record that several files contain begins with the name of the first.
+        self._first_files = {task.name: None}
         self.now = compute_effective_now(tx, task.ctx.now())
-        self.ids = task.index.list_ids(tx, task.name, is_note=task.format in markdown.FORMATS)
+        self.ids = task.index.list_ids(tx, task.name)
         for row in document_facts.select_by_ids(tx, _COLUMNS, self.ids, self.now, task.ctx.reach):
             self._add(tx, row)
 
     def find(self, project: str, item: Item, content: str, key: str | None) -> KnownFact | None:
-        label = shorten_key(key, [self._name])
-        entry = (project, content, item.type, label, item.thread, item.seq, item.valid_until, item.valid_from)
-        return self._by_entry.get(hash(entry))
+        keys = [key]
+        if key and key.startswith(f"{self._name}#"):
+            keys = [name + key.removeprefix(self._name) for name in self._first_files]
+        for own_key in keys:
+            entry_hash = self._hash_entry(project, item, content, own_key)
+            if known := self._by_entry.get((entry_hash, item.valid_until, item.valid_from)):
+                return known
+        return None
+
+    def _hash_entry(self, project: str, item: Item, content: str, key: str | None) -> int:
+        return compute_duplicate_key(self._project_ids.get(project, 0), item.type, key, item.thread, item.seq, content)
 
     def has_statement(self, known: KnownFact, project: str, item: Item) -> bool:
-        entry = (project, item.content, item.type, item.key, item.thread, item.seq, item.valid_until, item.valid_from)
-        return known.statement == hash(entry)
+        own = self._hash_entry(project, item, item.content, item.key), item.valid_until, item.valid_from
+        return own == (known.statement, known.valid_until, known.valid_from)
 
     def is_exported(self, known: KnownFact) -> bool:
         return known.id in self._exported_details
@@ -80,37 +92,41 @@ class KnownFacts:
 
     def _add(self, tx: Tx, row: Any) -> None:
         is_current, fact_id, number, project, content, kind, key, thread, seq, since, until, *details = row
-        tags, source, confidence, meta, recorded_at = details
+        tags, source, confidence, meta, recorded_at, project_id, fingerprint = details
         origin = msgspec.json.decode(meta).get("imported") if meta and '"recorded_at"' in meta else None
         is_exported = isinstance(origin, dict) and "recorded_at" in origin
         files = file_parts.list_files(meta)
-        history = lookup.read_history(tx, fact_id) if number > 1 else []
-        edits = document_facts.list_user_edits(tx, history, restored=not is_exported)
+        self._project_ids[project] = project_id
+        self._first_files |= dict.fromkeys(files[:1])
+        versions = [(fingerprint, until, since)]
+        is_edited = False
+        if number > 1 and is_exported:
+            is_edited = bool(document_facts.list_user_edits(tx, lookup.read_history(tx, fact_id), restored=False))
+        elif number > 1 and (first := document_facts.read_first_entry(tx, fact_id)):
+            recorded_at = first.recorded_at
+            is_edited = first[:3] != versions[0]
+            if is_current:  # the file still has the entry as it was before the user changed the fact
+                versions.append(first[:3])
+        if self._is_published and (withheld := outgoing.screen(content, "fact")) != content:
+            # One clone has allowed this secret, and the others send the entry without it.
+            versions.append((compute_duplicate_key(project_id, kind, key, thread, seq, withheld), until, since))
         own_meta, is_from_git = (meta, False) if is_exported else _remove_git_state(meta)
         summary = hash_details(self._name, tags, source, confidence, own_meta)
-        statement = hash((project, content, kind, key, thread, seq, until, since))
-        imported_at = history[0].recorded_at if history else recorded_at
         is_own = len(files) == 1 or document_names.find_document(key, source) is not None
-        has_file_date = is_own and not (edits or is_exported or is_from_git) and is_dated(since, imported_at, self.now)
+        is_from_file = is_own and not (is_edited or is_exported or is_from_git)
+        has_file_date = is_from_file and is_dated(since, recorded_at, self.now)
         known = KnownFact(
-            fact_id, number, key, since, bool(is_current), statement, summary, files, has_file_date, bool(edits)
+            fact_id, number, key, since, until, bool(is_current), fingerprint, summary, files, has_file_date, is_edited
         )
         self.by_id[fact_id] = known
         if isinstance(origin, dict) and is_exported:
-            self.by_origin[str(origin.get("id"))] = known, None if edits else origin["recorded_at"]
+            self.by_origin[str(origin.get("id"))] = known, None if is_edited else origin["recorded_at"]
             decoded = msgspec.json.decode(tags), source, confidence, msgspec.json.decode(meta)
             self._exported_details[fact_id] = _hash_exported_details(*decoded)
-        versions = [(content, kind, key, thread, seq, until, since)]
-        if self._is_published and (withheld := outgoing.screen(content, "fact")) != content:
-            # One clone has allowed this secret, and the others send the entry without it.
-            versions.append((withheld, kind, key, thread, seq, until, since))
-        # The file still has the entry as it was before the user changed the fact.
-        versions += [(f.content, f.type, f.key, f.thread, f.seq, f.valid_until, f.valid_from) for f, _ in edits[:1]]
-        for content, kind, key, thread, seq, until, since in versions:
-            entry = (project, content, kind, shorten_key(key, files or [self._name]), thread, seq, until)
-            self._by_entry.setdefault(hash((*entry, since)), known)
-            if is_current and self._by_entry.setdefault(hash((*entry, None)), known).has_file_date:
-                self._by_entry[hash((*entry, None))] = known
+        for entry_hash, until, since in versions:
+            self._by_entry.setdefault((entry_hash, until, since), known)
+            if is_current and self._by_entry.setdefault((entry_hash, until, None), known).has_file_date:
+                self._by_entry[entry_hash, until, None] = known
 
 
 def _remove_git_state(meta: str | None) -> tuple[str | None, bool]:
@@ -120,11 +136,6 @@ def _remove_git_state(meta: str | None) -> tuple[str | None, bool]:
     decoded = msgspec.json.decode(meta)
     own = {name: value for name, value in decoded.items() if name != GIT_META_KEY}
     return fields.encode_meta(own), statements.is_dated_by_git(decoded)
-
-
-def shorten_key(key: str | None, files: Sequence[str]) -> str | None:
-    """Remove the name of the first file from a key, so that a record matches in every file that contains it."""
-    return key.removeprefix(files[0]) if key and files and key.startswith(f"{files[0]}#") else key
 
 
 def is_dated(valid_from: str, recorded_at: str, now: str) -> bool:

@@ -73,8 +73,8 @@ class UserIndex(DocumentIndex):
             checked = self._check_item(tx, entry, source) if isinstance(entry, Item) else entry
             self.documents[self._choose_document(entry)].append(checked)
 
-    def list_ids(self, tx: Tx, name: str, *, is_note: bool = False) -> list[str]:
-        return [fact_id for fact_id in super().list_ids(tx, name, is_note=is_note) if fact_id not in self.absent]
+    def list_ids(self, tx: Tx, name: str) -> list[str]:
+        return [fact_id for fact_id in super().list_ids(tx, name) if fact_id not in self.absent]
 
     def _choose_document(self, entry: Entry) -> str:
         if not isinstance(entry, Item | SkippedEntry) or not is_uuid(entry.record_id):

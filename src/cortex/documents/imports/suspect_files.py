@@ -92,10 +92,10 @@ def ends_in_removed_text(tx: Tx, task: ImportTask, last: NewEntry, now: str) -> 
     before = task.index.find_last_format(tx, task.name)
     if (before or "").endswith(OPEN_ENDED) or task.open_line.endswith(tuple('.!?"')) or task.request.restore_forgotten:
         return False
-    outlived = task.decisions.read_past(tx, task.project).read_outlived(tx, now).values()
+    dismissed = [entry.body for entry in task.decisions.read_past(tx, task.project).list_dismissed(tx, now)]
     added = _find_added_cells(last.item)
     body = last.body.removesuffix(added)
-    if last.body not in outlived and any(text.startswith(body) and text.endswith(added) for text in outlived):
+    if last.body not in dismissed and any(text.startswith(body) and text.endswith(added) for text in dismissed):
         return before is not None or last.part.is_record
     forgotten = task.decisions.read_forgotten(tx, task.ctx)
     lines = [line for sentence in text_lines.split_sentences(body) for line in sentence]

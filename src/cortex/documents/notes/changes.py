@@ -4,9 +4,9 @@ import math
 import os
 import time
 import zlib
-from collections import defaultdict
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from itertools import islice
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -29,9 +29,8 @@ from cortex.memory.sessions.captured import ORIGIN_KEY
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
-# An edited note is looked for among this many vanished notes of its file, so that a rewrite takes linear time.
-EDIT_CANDIDATES_MAX = 50
-
+# The place of a note whose file may have been renamed and edited since the last hook.
+_RENAMED = "renamed"
 _FOLLOWED = (
     f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.meta ->> '$.{ORIGIN_KEY}' IS NOT NULL"
     " AND r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) ORDER BY r.id"
@@ -68,13 +67,13 @@ class StoredNote(NamedTuple):
 
 
 class NoteChange(NamedTuple):
-    """An entry to store as the fact `fact_id`. It is a revision of `before`, if that is set.
+    """The `text` to store for an entry as the fact `fact_id`. It is a revision of `before`, if that is set.
 
     A new fact continues the private fact `shared_id`, if the note was shared before this edit.
     """
 
     entry: NoteEntry
-    outcome: rule.Outcome
+    text: str
     fact_id: str
     before: Fact | None
     shared_id: str | None = None
@@ -114,9 +113,6 @@ class _NoteMatcher:
         self._by_note = {each.origin.note or each.fact.id: each for each in self._by_fact.values()}
         self._forgotten = forgotten
         self._present: set[str] = set()
-        # The dismissed notes that have left the folder which is being matched, and their texts once they are needed.
-        self._dismissed: list[StoredNote] = []
-        self._dismissed_sentences: set[tuple[str, ...]] | None = None
 
     def match_folder(self, folder: MemoryFolder, deadline: float) -> None:
         entries = {entry.note.id: entry for entry in self._read_entries(folder, deadline)}
@@ -127,8 +123,6 @@ class _NoteMatcher:
             if note_id not in self._present and _is_below(each.origin, Path(folder.path))
             if not any(_is_below(each.origin, path) for path in unread)
         }
-        self._dismissed = list(filter(_was_dismissed, vanished.values()))
-        self._dismissed_sentences = None
         known_files = {each.origin.file for each in self._by_note.values()}
         earlier = _pair_notes(
             [entry for entry in entries.values() if entry.note.id not in self._by_note], vanished, known_files
@@ -139,7 +133,7 @@ class _NoteMatcher:
                 self.changes.changed.append(change)
                 vanished.pop(change.fact_id, None)
         for each in vanished.values():
-            if _is_current(each.fact) and rule.decide(self._describe(each), None).action == "end":
+            if _is_current(each.fact) and not self._describe(each).outlives_entry:
                 self.changes.deleted.append(each)
 
     def _read_entries(self, folder: MemoryFolder, deadline: float) -> Iterator[NoteEntry]:
@@ -184,30 +178,29 @@ class _NoteMatcher:
             self.changes.shared.append((shared_id, new))
         text = None if is_same else self._forgotten.remove_lines(new)
         statement = stored and self._describe(stored)
-        if text is not None and self._dismissed:
-            text = self._remove_dismissed(text, statement.last_read if statement else "")
-        outcome = rule.decide(statement, text, has_moved=True)
-        if outcome.action == "end" and stored is not None and entry.note.id in self._by_note:
-            self.changes.deleted.append(stored)
-        if text is None or outcome.action not in {"add", "continue"}:
+        if text is None:
+            if stored and statement and entry.note.id in self._by_note and not statement.outlives_entry:
+                self.changes.deleted += [stored] if _is_current(stored.fact) else []
             return None
-        if stored is not None and outcome.action == "continue" and not _was_dismissed(stored):
-            entry = structs.replace(entry, note=structs.replace(entry.note, text=text))
-            return NoteChange(entry, outcome, stored.fact.id, stored.fact)
+        action = rule.decide(statement, text, has_moved=True) if statement else "add"
+        if action == "hold":
+            return None
+        if stored is not None and action != "add" and not _was_dismissed(stored):
+            if action == "follow" and stored.origin.checksum != entry.origin.checksum:  # its type has changed
+                action = "replace" if stored.fact.content == text else "overrule"
+            return self._continue(entry, text, stored.fact, action)
         if shared_id is None and self._was_shared(entry.note.id):  # the origin of an older fact has no note id
             shared_id = entry.note.id
-        return NoteChange(entry, outcome, self._choose_id(entry.note.id), None, shared_id)
+        return NoteChange(entry, text, self._choose_id(entry.note.id), None, shared_id)
 
-    def _remove_dismissed(self, text: str, last_read: str) -> str | None:
-        """Hold back the new sentences that are from a dismissed note. Such a note leaves no fact where it moves."""
-        from cortex.documents.entries import sentences  # most hooks find no changed note
-        from cortex.memory.facts.text_lines import is_distinctive
+    def _continue(self, entry: NoteEntry, text: str, fact: Fact, action: rule.Action) -> NoteChange:
+        from cortex.documents.entries import versions  # most hooks find no changed note
 
-        if self._dismissed_sentences is None:
-            texts = "\n\n".join(self._describe(each).last_read for each in self._dismissed)
-            self._dismissed_sentences = set(filter(is_distinctive, sentences.collect(texts)))
-        rest = sentences.remove(text, self._dismissed_sentences - sentences.collect(last_read))
-        return rest if rest == text or sentences.collect(rest) else None
+        assert self._tx is not None, "the note was read from this database"
+        if action == "follow":
+            return NoteChange(entry, fact.content, fact.id, fact)
+        before = structs.replace(fact, meta=versions.build_next_meta(self._tx, fact, action))
+        return NoteChange(entry, text, fact.id, before)
 
     def _describe(self, stored: StoredNote) -> rule.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
@@ -275,29 +268,31 @@ def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote], known_fil
     """Find the earlier fact of each new note, by note id: the same text in any file, or an edit of its file."""
     if not (new and vanished):
         return {}
-    from cortex.documents.formats import likeness  # most hooks find no moved note
+    # Most hooks find no moved note.
+    from cortex.documents.entries.pairing import CANDIDATES_MAX, Pairing
+    from cortex.documents.formats import likeness
 
-    by_checksum = {each.origin.checksum: each for each in vanished.values()}
-    pairs = {one.note.id: by_checksum.pop(one.origin.checksum) for one in new if one.origin.checksum in by_checksum}
-    by_file: dict[str, list[StoredNote]] = defaultdict(list)
-    for each in by_checksum.values():
-        if not each.origin.deleted:
-            by_file[each.origin.file].append(each)
-    # A file may have been renamed and edited since the last hook.
-    orphans = [
-        each for file, notes in by_file.items() if not os.path.lexists(file) for each in notes if _is_current(each.fact)
-    ]
-    for entry in (one for one in new if one.note.id not in pairs):
-        candidates = by_file.get(entry.origin.file, [] if entry.origin.file in known_files else orphans)
-        alike = [
-            each
-            for each in candidates[:EDIT_CANDIDATES_MAX]
-            if likeness.are_alike(_drop_heading(each.fact.content), _drop_heading(entry.note.text))
-        ]
-        if len(alike) == 1 and entry.note.folders is None:  # Codex's task groups hold the notes of many projects
-            pairs[entry.note.id] = alike[0]
-            candidates.remove(alike[0])
-    return pairs
+    def list_new_places(entry: NoteEntry) -> list[str]:
+        if entry.note.folders is not None:  # Codex's task groups hold the notes of many projects
+            return []
+        return [entry.origin.file if entry.origin.file in known_files else _RENAMED]
+
+    def list_old_places(fact_id: str) -> list[str]:
+        fact, origin = vanished[fact_id]
+        is_orphan = _is_current(fact) and not os.path.lexists(origin.file)
+        return [] if origin.deleted else [origin.file, _RENAMED if is_orphan else ""]
+
+    def is_alike(entry: NoteEntry, fact_id: str) -> bool:
+        return likeness.are_alike(_drop_heading(vanished[fact_id].fact.content), _drop_heading(entry.note.text))
+
+    def is_only_alike(entry: NoteEntry, fact_id: str) -> bool:
+        others = (one for one in pairing.old if one != fact_id and list_new_places(entry)[0] in list_old_places(one))
+        return is_alike(entry, fact_id) and not any(is_alike(entry, one) for one in islice(others, CANDIDATES_MAX))
+
+    pairing = Pairing(new, reversed(vanished))
+    pairing.match(lambda entry: [str(entry.origin.checksum)], lambda one: [str(vanished[one].origin.checksum)])
+    pairing.match(list_new_places, list_old_places, is_only_alike)
+    return {entry.note.id: vanished[fact_id] for entry, fact_id in pairing.pairs.items()}
 
 
 def _drop_heading(text: str) -> str:

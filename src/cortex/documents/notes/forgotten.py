@@ -55,6 +55,4 @@ class ForgottenNotes(ExitStack):
         lines = forgotten_lines.ForgottenLines(secret or b"", times.now())
         for tx in self._databases:
             lines.read(tx, next((other for other in self._databases if other is not tx), None))
-        if self._private is not None:
-            lines.hold_dismissed_shares(self._private, next(iter(self._databases[1:]), None))
         return lines

@@ -9,7 +9,6 @@ from msgspec import structs, to_builtins
 
 from cortex.base import times
 from cortex.base.request_base import Deadline
-from cortex.documents.entries import rule
 from cortex.documents.notes.changes import FolderChanges, NoteChange, NoteOrigin
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.memory.erasure import forgotten_lines
@@ -46,7 +45,7 @@ async def apply_changes(ctx: Context, changes: FolderChanges, name_agent: Callab
 async def _store_note(ctx: Context, change: NoteChange) -> None:
     entry = change.entry
     fact = NewFact(
-        content=change.outcome.text,
+        content=change.text,
         type=entry.note.type,
         tags=[captured.make_memory_tag(entry.client)],
         source=entry.client,
@@ -59,16 +58,17 @@ async def _store_note(ctx: Context, change: NoteChange) -> None:
 
 
 async def _revise_note(ctx: Context, change: NoteChange, before: Fact) -> None:
-    """Revise a note's fact. The file's own text comes first, because the next edit is compared with it."""
     entry = change.entry
-    meta = _add_origin(before, entry.origin)
-    if change.outcome.overrules:
-        meta[rule.OVERRULES_KEY] = before.revision
     request = ReviseFact(
-        id=before.id, type=entry.note.type, meta=meta, valid_from=Instant(entry.at), clear=["valid_until"]
+        id=before.id,
+        content=change.text,
+        type=entry.note.type,
+        meta=_add_origin(before, entry.origin),
+        valid_from=Instant(entry.at),
+        clear=["valid_until"],
+        if_revision=before.revision,
     )
-    for revision, text in enumerate(dict.fromkeys((entry.note.text, change.outcome.text)), before.revision):
-        await revise.run(ctx, structs.replace(request, content=text, if_revision=revision))
+    await revise.run(ctx, request)
 
 
 def _add_origin(fact: Fact, origin: NoteOrigin) -> dict[str, object]:

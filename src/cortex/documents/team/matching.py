@@ -3,11 +3,11 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from itertools import pairwise
 from typing import Any, Literal
 
 from cortex.db.connect import Tx
 from cortex.documents.entries import rule
+from cortex.documents.entries.pairing import Pairing
 from cortex.documents.team.files import TeamFile, compute_sums, describe_fact
 from cortex.documents.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
@@ -124,13 +124,11 @@ def has_ended(fact: Fact, now: str) -> bool:
 
 def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> rule.Statement:
     """Say what a fact's file last held, and what a person has done to the fact since."""
-    from cortex.documents.entries import sentences  # every server loads this module, and few have team files
-
     fact = linked.fact
     state = linked.state
     text = team.normalize_text(fact.content)
-    versions = list(filter(None, (lookup.read_history(tx, one) for one in histories.list_versions(tx, fact.id))))
-    texts = (team.normalize_text(one.content) for history in versions for one in history)
+    revisions = (one for fact_id in histories.list_versions(tx, fact.id) for one in lookup.read_history(tx, fact_id))
+    texts = (team.normalize_text(one.content) for one in revisions)
     read = (one for one in texts if state and team.compute_sum(one) == state.sums[0])
     last_read = linked.shared_text or next(read, text)
     decision: rule.Decision = "none"
@@ -140,15 +138,12 @@ def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> rule.Statement:
         decision = "corrected"
     elif entry_marks.is_marked(tx, RESTATED, fact.id):
         decision = "restated"
-    # In older data, an undone retraction is followed by a copy of the same text.
-    retracted = (old[-1] for old, new in pairwise(versions) if old[-1].retired_at and old[-1].content != new[0].content)
-    withdrawn = frozenset(words for one in retracted for words in sentences.collect(one.content))
-    return rule.Statement(last_read, text, decision, linked.has_lapsed, withdrawn - sentences.collect(text))
+    return rule.Statement(last_read, text, decision, linked.has_lapsed)
 
 
-def find_twins(tx: Tx, project: str, now: str, statements: list[FileGroup], owned: set[str]) -> None:
+def find_twins(tx: Tx, project: str, now: str, statements: Iterable[FileGroup], owned: set[str]) -> None:
     """Find the current facts that have the text of an unmatched statement, and that briefings do not set apart."""
-    wanted = {one.files[0].content: one for one in statements if not (one.match or one.twin)}
+    wanted = {one.files[0].content: one for one in statements}
     if not wanted:
         return
     visible, bindings = TimeView(now).to_sql()
@@ -162,18 +157,14 @@ def find_twins(tx: Tx, project: str, now: str, statements: list[FileGroup], owne
             statement.twin = fact_id
 
 
-class StatementMatcher:
-    """Gives each statement at most one of the `unmatched` facts."""
-
-    def __init__(self, statements: list[FileGroup], linked: Iterable[LinkedFact]) -> None:
-        self._statements = statements
-        self.unmatched = dict.fromkeys(linked)
+class TeamPairing(Pairing[FileGroup, LinkedFact]):
+    """The ways to recognize a team file. Each looks only among the facts with one standing."""
 
     def match_texts(self, standing: Standing) -> None:
-        self._match(standing, lambda one: one.text_sums, lambda statement: statement.sums[:1])
+        self._match(standing, lambda group: group.sums[:1], lambda one: one.text_sums)
 
     def match_ids(self, standing: Standing) -> None:
-        self._match(standing, lambda one: one.file_ids, lambda statement: [file.id for file in statement.files])
+        self._match(standing, lambda group: [file.id for file in group.files], lambda one: one.file_ids)
 
     def match_unchanged(self, standing: Standing, *, only_retracted: bool = False) -> None:
         """Match by id and text together. A replacement has the same file id as the fact that it replaced."""
@@ -183,30 +174,22 @@ class StatementMatcher:
                 return []
             return [linked.state.file + linked.state.sums[0]]
 
-        self._match(standing, name_fact, lambda statement: [file.id + statement.sums[0] for file in statement.files])
+        self._match(standing, lambda group: [file.id + group.sums[0] for file in group.files], name_fact)
 
     def match_renames(self, standing: Standing) -> None:
-        self._match(standing, lambda one: one.file_ids, lambda statement: statement.former_ids)
+        self._match(standing, lambda group: group.former_ids, lambda one: one.file_ids)
 
     def match_paths(self, standing: Standing) -> None:
         self._match(
             standing,
-            lambda one: [one.state.path] if one.state else [],
-            lambda statement: [file.path for file in statement.files],
+            lambda group: [file.path for file in group.files],
+            lambda one: [one.state.path if one.state else ""],
         )
 
     def _match(
         self,
         standing: Standing,
-        fact_names: Callable[[LinkedFact], Iterable[str]],
-        statement_names: Callable[[FileGroup], Iterable[str]],
+        name_files: Callable[[FileGroup], Iterable[str]],
+        name_fact: Callable[[LinkedFact], Iterable[str]],
     ) -> None:
-        index: dict[str, list[LinkedFact]] = defaultdict(list)
-        for linked in self.unmatched:
-            for name in fact_names(linked) if linked.standing == standing else ():
-                index[name].append(linked)
-        for statement in self._statements:
-            candidates = [one for name in statement_names(statement) for one in index[name] if one in self.unmatched]
-            if candidates and not (statement.match or statement.twin):
-                statement.match = max(candidates, key=lambda one: (one.shared_as is not None, one.fact.recorded_at))
-                del self.unmatched[statement.match]
+        self.match(name_files, lambda one: name_fact(one) if one.standing == standing else ())

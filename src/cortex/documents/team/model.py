@@ -40,7 +40,7 @@ class TeamFileState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     deleted: bool = False
     # Who committed the text. It is empty if the clone could not tell, and None if the text was first stored here.
     author: str | None = None
-    # The checksum of the fact's text, if it differs from the file's only by leaving out retracted sentences.
+    # The checksum of the fact's text, if an earlier release left retracted sentences out of it.
     trimmed: str = ""
 
 

@@ -205,7 +205,7 @@ async def update_team_memory(ctx: Context, request: UpdateTeamMemory) -> TeamUpd
         problems=plan.problems,
         forgotten=plan.forgotten,
         outdated=plan.outdated,
-        notes=notes,
+        notes=[*notes, *plan.notes],
     )
 
 

@@ -8,12 +8,12 @@ from msgspec import structs
 
 from cortex.base import ids, times
 from cortex.db.connect import Tx, query_value
-from cortex.documents.entries import rule
+from cortex.documents.entries import rule, versions
 from cortex.documents.formats.items import sanitize_label
 from cortex.documents.imports.import_changes import ImportedChange
 from cortex.documents.team import files, matching
 from cortex.documents.team.files import TeamFile
-from cortex.documents.team.matching import FileGroup, LinkedFact, StatementMatcher
+from cortex.documents.team.matching import FileGroup, LinkedFact, TeamPairing
 from cortex.documents.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
 from cortex.errors import CortexError
 from cortex.memory.facts import team
@@ -50,6 +50,7 @@ class TeamPlan:
         self.problems: dict[str, str] = {}
         self.forgotten: list[str] = []
         self.outdated: list[str] = []
+        self.notes: list[str] = []
         self.revised = self.ended = 0
         # The ids of retracted facts, each with the new fact that continues it.
         self.continued: list[tuple[str, str]] = []
@@ -131,11 +132,13 @@ class TeamPlan:
 
     def _match(self, statements: list[FileGroup], own: list[LinkedFact]) -> list[LinkedFact]:
         """Match by text before id, so that a rename, a copy or a second file with the same text changes no fact."""
-        matcher = StatementMatcher(statements, own)
+        preferred = sorted(own, key=lambda one: (one.shared_as is not None, one.fact.recorded_at), reverse=True)
+        matcher = TeamPairing(statements, preferred)
         matcher.match_texts("current")
         matcher.match_texts("awaited")
-        owned = {one.fact.id for one in matcher.unmatched if one.standing not in {"twin", "deleted"}}
-        matching.find_twins(self._tx, self._project, self.now, statements, owned)
+        owned = {one.fact.id for one in matcher.old if one.standing not in {"twin", "deleted"}}
+        matching.find_twins(self._tx, self._project, self.now, matcher.new, owned)
+        matcher.new = {one: None for one in matcher.new if one.twin is None}
         matcher.match_texts("twin")
         matcher.match_unchanged("overruled", only_retracted=True)
         matcher.match_ids("current")
@@ -149,7 +152,9 @@ class TeamPlan:
         matcher.match_ids("deleted")
         matcher.match_renames("current")
         matcher.match_renames("overruled")
-        return list(matcher.unmatched)
+        for statement, linked in matcher.pairs.items():
+            statement.match = linked
+        return [one for one in own if one in matcher.old]
 
     def _has_lost_file(self, linked: LinkedFact, taken: dict[str, FileGroup]) -> bool:
         if linked.state is not None:
@@ -166,9 +171,8 @@ class TeamPlan:
             return
         file = files.describe_fact(fact)
         state = linked.state or self._describe(structs.replace(file, id=linked.shared_as), files.compute_sums(file))
-        known = matching.describe_statement(self._tx, linked, self.now)
         # A value that another has displaced under its key must end too, or it could come back without a file.
-        if known.decision != "dismissed" and rule.decide(known, None).action == "keep":
+        if matching.describe_statement(self._tx, linked, self.now).outlives_entry:
             if not state.deleted:
                 self._revise(fact, structs.replace(state, deleted=True), {})
             return
@@ -194,45 +198,22 @@ class TeamPlan:
                 self._apply_edits(statement, linked, edits)
             return
         known = matching.describe_statement(self._tx, linked, self.now)
-        outcome = rule.decide(known, file.content)
-        if outcome.action == "add":
+        action = rule.decide(known, file.content)
+        if action == "add":
             self._end(linked)
-            if self._add(statement):
-                self._apply_decision(linked, known, outcome)
-        elif outcome.action == "continue" and self._continue(statement, linked, edits, known):
-            self._apply_decision(linked, known, outcome)
-
-    def _continue(self, statement: FileGroup, linked: LinkedFact, edits: dict[str, Any], known: rule.Statement) -> bool:
-        """Store the file's text as the fact's next version. Return False if that text was forgotten."""
-        file = statement.files[0]
-        if linked.fact.retired_at is None:
+            self._add(statement)
+        elif action in {"keep", "hold"}:
+            return
+        elif linked.fact.retired_at is None:
             if known.has_lapsed or known.decision == "dismissed":
                 edits |= {"valid_from": self.now, "valid_until": file.valid_until, "key": file.key}
+            if action != "follow":
+                edits |= {"content": file.content, "meta": versions.build_next_meta(self._tx, linked.fact, action)}
             self._apply_edits(statement, linked, edits)
         elif new_id := self._add(statement):
             self.continued.append((linked.fact.id, new_id))
-        else:
-            return False
-        return True
-
-    def _apply_decision(self, linked: LinkedFact, known: rule.Statement, outcome: rule.Outcome) -> None:
-        """After the file's text, store the text that also respects the person's decision, if that differs."""
-        change = self.changes[-1]
-        meta = msgspec.json.decode(change.new.meta or "{}")
-        if outcome.overrules:
-            meta[rule.OVERRULES_KEY] = linked.fact.revision
-            self.changes[-1] = structs.replace(change, new=structs.replace(change.new, meta=fields.encode_meta(meta)))
-        if outcome.text != team.normalize_text(change.new.content):
-            if known.decision != "corrected":
-                meta[team.META_KEY]["trimmed"] = team.compute_sum(team.normalize_text(outcome.text))
-            merged = structs.replace(change.new, content=outcome.text, salt=self._ctx.new_salt(), dated=True)
-            number = (change.if_revision or 0) + 1
-            if outcome.overrules:  # the review compares the person's text with that of the next revision
-                number += 1
-                own = structs.replace(merged, content=linked.fact.content, salt=self._ctx.new_salt())
-                self.changes.append(ImportedChange(own, number - 1))
-                meta[rule.OVERRULES_KEY] = number
-            self.changes.append(ImportedChange(structs.replace(merged, meta=fields.encode_meta(meta)), number))
+        if action == "overrule" or known.decision == "dismissed":
+            self.notes.append(f"{file.path} {rule.OVERRULED if action == 'overrule' else rule.RETURNED}")
 
     def _apply_edits(self, statement: FileGroup, linked: LinkedFact, edits: dict[str, Any]) -> None:
         first = statement.files[0]
@@ -280,15 +261,14 @@ class TeamPlan:
         return edits
 
     def _revise(self, fact: Fact, state: TeamFileState, edits: dict[str, Any]) -> None:
-        meta = replacements.strip_links(fact.meta) if "valid_from" in edits else fact.meta
+        meta = edits.pop("meta", fact.meta)
+        meta = replacements.strip_links(meta) if "valid_from" in edits else meta
         meta = {**(meta or {}), team.META_KEY: msgspec.to_builtins(state)}
-        if "content" in edits:
-            meta.pop(rule.OVERRULES_KEY, None)
         is_from_file = (fact.source or "").startswith(f"{team.TEAM_FOLDER}/")
         source = _name_source(state.path) if is_from_file else fact.source
         values = fields.as_stored(structs.replace(fact, meta=meta, source=source, **edits))
         # Reusing the salt preserves the author and the votes of an unchanged statement.
-        is_same = edits.keys() <= {"valid_from", "valid_until"}
+        is_same = all(value == getattr(fact, name) or name.startswith("valid_") for name, value in edits.items())
         salt = replacing.read_salt(self._tx, fact) if is_same else self._ctx.new_salt()
         new = RevisionContent(id=fact.id, project=self._project, salt=salt, dated=True, **values)
         self.changes.append(ImportedChange(new, fact.revision))

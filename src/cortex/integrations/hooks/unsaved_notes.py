@@ -40,12 +40,12 @@ def _make_fact(change: NoteChange, project: str) -> Fact:
     entry = change.entry
     before = change.before
     if before is not None:
-        changed = {"content": change.outcome.text, "type": entry.note.type, "valid_from": entry.at, "valid_until": None}
+        changed = {"content": change.text, "type": entry.note.type, "valid_from": entry.at, "valid_until": None}
         return structs.replace(before, revision=before.revision + 1, **changed)
     return Fact(
         id=change.fact_id,
         project=USER if entry.personal else project,
-        content=change.outcome.text,
+        content=change.text,
         type=entry.note.type,
         tags=[captured.make_memory_tag(entry.client)],
         source=entry.client,

@@ -170,6 +170,8 @@ def rebuild(tx: Tx) -> int:
     dialogue_windows.rebuild(tx)
     full_text.rebuild(tx)
     near_duplicates.rebuild(tx)
+    tx.execute("DELETE FROM entry WHERE (fact_id, revision_id) NOT IN (SELECT fact_id, id FROM revision)")
+    tx.execute("INSERT OR REPLACE INTO entry SELECT * FROM named_entry")
     tx.execute("DELETE FROM vector_segment")
     tx.execute("DELETE FROM pending WHERE revision_id NOT IN (SELECT id FROM revision)")
     lost: list[Any] = tx.execute(

@@ -4,12 +4,18 @@ import hmac
 
 from msgspec import Struct, structs
 
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_integer
 from cortex.errors import Conflict
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import restored_facts
 from cortex.memory.model import RevisionContent
 from cortex.memory.projects import projects
+
+# The facts of an export are stored unchanged, so only their import can say which file they came from.
+_ADD_UNNAMED = (
+    "INSERT INTO entry SELECT fact_id, id, ?1, ?2, fingerprint FROM revision AS r NOT INDEXED"
+    " WHERE id > ?3 AND number = 1 AND NOT EXISTS (SELECT 1 FROM entry WHERE fact_id = r.fact_id AND document = ?1)"
+)
 
 
 class ImportRun(Struct, frozen=True, kw_only=True):
@@ -46,7 +52,10 @@ def advance(tx: Tx, log: LogAppender, run: ImportRun, new: tuple[RevisionContent
 
     Raises Conflict if another process is working on the same run.
     """
+    last_row = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     duplicates = restored_facts.store_all(tx, log, new)
+    if new:
+        tx.execute(_ADD_UNNAMED, (run.name, projects.find_or_create(tx, run.project), last_row))
     stored = len(restored_facts.list_counted(new)) - duplicates
     moved = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + duplicates)
     row = tx.execute("SELECT stored + duplicates FROM import_run WHERE id = ?", (run.id,)).fetchone()

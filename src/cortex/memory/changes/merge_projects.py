@@ -50,5 +50,5 @@ def _move(tx: Tx, moved: list[int], source_id: int, target_id: int) -> None:
             "UPDATE revision SET project_id = ?, fingerprint = ? WHERE id = ?",
             (target_id, facts.compute_duplicate_key(target_id, *fields), row_id),
         )
-    for table in ("fact", "import_run"):
+    for table in ("fact", "import_run", "entry"):
         tx.execute(f"UPDATE {table} SET project_id = ? WHERE project_id = ?", (target_id, source_id))

@@ -10,8 +10,7 @@ line is held back depends on where it turns up:
 
 Headings are not lines. These rules keep boilerplate and common cell values in the entries that were not forgotten.
 
-Sharing a private fact erases it too, and leaves the same hashes. If a person dismisses the shared fact, they keep its
-lines out of the private database.
+Sharing a private fact erases it too. Its hashes only tell a later import that the entry was shared.
 
 A chat message with the caller's id leaves one hash of its project, thread, id and text, which only a retry matches.
 """
@@ -54,8 +53,6 @@ if TYPE_CHECKING:
 # A phrase of this length is held back even inside a longer sentence of another document.
 _QUOTE_WORDS_MIN = 6
 _RARE_VALUE_MAX = 20
-# A client's flag for a private fact whose shared fact was dismissed on the server.
-_DISMISSED = b"dismissed"
 # A flag for a fact whose hashes are only for imports, because withdrawal records cover the agent sessions.
 ONLY_IMPORTS = b"only imports"
 # A shorter sentence of a quote, such as "Don't do that", also occurs in unrelated prompts.
@@ -153,13 +150,6 @@ def is_dismissed(fact: Fact, now: str) -> bool:
     """Check whether a fact's latest revision was retracted, or has ended it."""
     has_ended = fact.revision > 1 and fact.valid_until is not None and fact.valid_until <= max(now, fact.recorded_at)
     return has_ended or fact.retired_at is not None
-
-
-def record_dismissed_shares(tx: Tx, dismissed: dict[str, bool]) -> None:
-    """Record in a client's private database which of these shared facts are dismissed."""
-    for shared_id, is_set in dismissed.items():
-        rows = [(_DISMISSED, private_id) for private_id in histories.list_private_ids(tx, shared_id)]
-        tx.executemany(_INSERT if is_set else DELETE_HASH, rows)
 
 
 def _hash_held_back(tx: Tx, secret: bytes, fact_id: str, parts: list[FilePart]) -> None:
@@ -310,7 +300,6 @@ class ForgottenLines:
         self._facts: dict[bytes, set[str]] = defaultdict(set)
         self._projects: dict[str, set[str] | None] = {}
         self._shared: dict[str, set[str]] = {}
-        self._dismissed: set[str] = set()
         # Unsaved hashes that `_learn_lines` added, each with its fact and the hash of the whole entry.
         self.learned: list[tuple[bytes, str, bytes]] = []
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
@@ -340,25 +329,6 @@ class ForgottenLines:
                 self._projects[fact_id] = None
             elif project is not None:
                 self._projects[fact_id] = names[project]
-
-    def hold_dismissed_shares(self, private: Tx, shared: Tx | None) -> None:
-        """Also hold back the entries that were shared and then dismissed. Call it for a private destination."""
-        for fact_id, names in self._shared.items():
-            shared_id = histories.find_shared_id(private, fact_id)
-            if shared and shared_id and (ids := histories.list_versions(shared, shared_id)):
-                rows: list[Any] = shared.execute(_REVISIONS, (ids[-1],)).fetchall()
-                last = lookup.get_current(shared, ids[-1])
-                has_lapsed = last.retired_at is None and file_parts.is_import_entry(shared, *rows[-1][:2])
-                is_held = is_dismissed(last, self._now) and not has_lapsed
-            else:
-                is_held = fact_id in self._facts.get(_DISMISSED, ())
-            if is_held and names:
-                self._dismissed.add(fact_id)
-                self._projects[fact_id] = names
-
-    def is_only_dismissed(self, new: RevisionContent) -> bool:
-        """Check whether an entry is held back for dismissed shares alone."""
-        return bool(self._dismissed) and self.list_owners(new) <= self._dismissed
 
     def drop_foreign(self, uploaded: Collection[str]) -> None:
         """Ignore the hashes of a client's server's facts: those that these databases never had, and uploaded ones."""
@@ -524,12 +494,12 @@ class ForgottenLines:
             return False
         is_distinctive = text_lines.is_distinctive(match.words)
         if is_at(b"nearby", _name_surroundings(part)):
-            files = self.find_holders(tx, match.words, project)
+            files = self._find_holders(tx, match.words, project)
             return files.isdisjoint(part.list_files()) if is_distinctive else not files
         is_same = is_distinctive and (match.is_whole or length >= _QUOTE_WORDS_MIN)
-        return is_same and not self.find_holders(tx, match.words, project)
+        return is_same and not self._find_holders(tx, match.words, project)
 
-    def find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:
+    def _find_holders(self, tx: Tx, words: Words, project: str) -> set[str]:
         """Return the files of the current sections that have a phrase, and "" if another current fact has it."""
         project_id = projects.find_number(tx, project)
         if project_id is None:

@@ -1,9 +1,9 @@
 """Marks (`marks.py`) on a fact from a file: it was also stored by hand, or it has outlived its entry."""
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from cortex.db.connect import Tx
-from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY, RESTATED, is_of_kind_sql
+from cortex.ledger.mark_entries import OVERRULED_BY_KEY, OVERRULES_KEY, RESTATED
 from cortex.memory.facts import file_parts, lookup, marks
 
 if TYPE_CHECKING:
@@ -27,21 +27,6 @@ def set_mark(tx: Tx, log: LogAppender, mark: str, fact_id: str, project: str, *,
         marks.write_mark(tx, log, mark, fact_id, project, int(is_set))
 
 
-def hash_document(name: str) -> int:
-    """Return the value of the mark ENTRY_GONE for an entry that is now in this document. It is never 0 or 1."""
-    return int(file_parts.hash_text(name), 16) | 2
-
-
-def read_arrivals(tx: Tx) -> dict[str, int]:
-    """Map the dismissed facts whose entries have turned up in another document to its `hash_document`."""
-    rows: Any = tx.execute(
-        f"SELECT max(m.digest) FROM transactions AS m WHERE {is_of_kind_sql(ENTRY_GONE)} AND {marks.COUNTS}"
-        " GROUP BY m.subject"
-    )
-    values = {marks.read_fact_id(digest): int.from_bytes(digest[24:]) for (digest,) in rows if digest}
-    return {fact_id: value for fact_id, value in values.items() if value > 1}
-
-
 def note_restated(tx: Tx, log: LogAppender, fact: Fact) -> None:
     """Record that a caller stored a duplicate of this fact. If it is from a file, it no longer ends with its entry."""
     is_section = file_parts.FilePart(fact.content, fact.key, fact.source, None, None, None).is_section
@@ -57,7 +42,10 @@ def pass_restated(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, proj
 def find_overruled(tx: Tx, fact_id: str) -> Fact | None:
     """Return the revision with a person's correction, if the fact's latest text came from a file that overruled it."""
     history = lookup.read_history(tx, fact_id)
-    number = (history[-1].meta or {}).get(OVERRULES_KEY) if history else None
+    meta = (history[-1].meta or {}) if history else {}
+    number = meta.get(OVERRULES_KEY)
     if not isinstance(number, int) or not 0 < number < len(history):
         return None
-    return history[number - 1] if history[number].content == history[-1].content else None
+    from_file = meta.get(OVERRULED_BY_KEY, number + 1)
+    is_open = any(one.revision == from_file and one.content == history[-1].content for one in history)
+    return history[number - 1] if is_open else None

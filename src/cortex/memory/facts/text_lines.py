@@ -157,6 +157,12 @@ def list_phrases(text: str, *, is_record: bool = False) -> list[Words]:
     return list(dict.fromkeys(pieces))
 
 
+def collect_lines(text: str) -> frozenset[Words]:
+    """Return the words of each sentence of a text, however it is wrapped or marked up."""
+    sentences = (tuple(word for line in sentence for word in line.words) for sentence in split_sentences(text))
+    return frozenset(filter(None, sentences))
+
+
 def remove_lines(text: str, lines: Iterable[Line]) -> str:
     """Return the text without these lines, and without the list items, paragraphs and code blocks left empty."""
     pieces = []

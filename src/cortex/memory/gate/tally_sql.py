@@ -10,8 +10,8 @@ SAME_STATEMENT = (
     " OR same.key IS NULL AND same.type = r.type AND same.content = r.content)"
     " AND ifnull(r.valid_until, '~') <= ifnull(same.valid_until, '~')"
 )
-# The number of earlier revisions that are searched for votes.
-_LOOKBACK = 8
+# The number of earlier revisions that are searched for votes. Each deletion and return of an entry adds two.
+_LOOKBACK = 200
 _TALLY = (
     f" FROM vote_tally AS v CROSS JOIN revision AS same ON {SAME_STATEMENT} AND same.number >= r.number - {_LOOKBACK}"
     " CROSS JOIN transactions AS t ON t.log = same.log AND t.idx = same.idx AND t.digest = v.digest"

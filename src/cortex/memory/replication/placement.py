@@ -72,7 +72,8 @@ def move_facts(tx: Tx, moves: Mapping[str, str]) -> None:
             query_value(tx, f"SELECT 1 FROM {table} WHERE project_id = ?", (source_id,))
             for table in ("revision", "fact")
         ):
-            tx.execute("UPDATE import_run SET project_id = ? WHERE project_id = ?", (successor, source_id))
+            for table in ("import_run", "entry"):
+                tx.execute(f"UPDATE {table} SET project_id = ? WHERE project_id = ?", (successor, source_id))
             tx.execute("DELETE FROM project WHERE id = ?", (source_id,))
 
 

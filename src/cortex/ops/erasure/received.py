@@ -8,7 +8,7 @@ from cortex.base.request_base import Run
 from cortex.base.system.files import stat_or_none
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
-from cortex.memory.erasure import erasure, forgotten_lines, withdrawal_records
+from cortex.memory.erasure import erasure, withdrawal_records
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.learned.messages import list_outdated_ids
 from cortex.memory.learned.source_messages import list_deleted_elsewhere
@@ -126,20 +126,15 @@ def _list_missed_copies(tx: Tx, fact_ids: Collection[str]) -> tuple[str, ...]:
 
 
 async def check_shares(ctx: Context, ask: Run) -> None:
-    """Ask a server which shared facts were forgotten or dismissed, so that no edit or episode keeps their text."""
+    """Ask a server which shared facts were forgotten, so that no edit or episode keeps their text."""
     shared_ids = await ctx.database.read(list_hashed_shares)
     try:
         current = await _find_current(ask, shared_ids)
     except CortexError:  # Private imports work while the server is down.
         return
-    dismissed = dict.fromkeys(current, False)
     for shared_id in set(shared_ids) - current:
         try:
-            history = await ask(ReadHistory(id=shared_id))
-            latest = [history.revisions[-1]]
-            if history.versions:  # a retraction may have been undone
-                latest.append((await ask(ReadHistory(id=history.versions[-1].id))).revisions[-1])
-            dismissed[shared_id] = all(forgotten_lines.is_dismissed(one, ctx.now()) for one in latest)
+            await ask(ReadHistory(id=shared_id))
         except NotFound as error:
             if error.reason == "forgotten":  # rather than unknown to this server or API key
                 await commands.close_share(ctx, shared_id)
@@ -147,8 +142,6 @@ async def check_shares(ctx: Context, ask: Run) -> None:
             break
     if await ctx.database.read(lambda tx: withdrawal_records.read_position(tx) > withdrawal_records.read_settled(tx)):
         await settle(ctx)
-    if dismissed:
-        await ctx.database.write(partial(forgotten_lines.record_dismissed_shares, dismissed=dismissed))
 
 
 async def _find_current(ask: Run, fact_ids: list[str]) -> set[str]:

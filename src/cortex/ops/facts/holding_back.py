@@ -26,8 +26,6 @@ def read(tx: Tx, ctx: Context) -> ForgottenLines:
         forgotten.read(tx, other)
         if other is not None:
             forgotten.read(other, tx)
-        if ctx.settings.is_private_file:
-            forgotten.hold_dismissed_shares(tx, other)
     return forgotten
 
 
