@@ -175,6 +175,9 @@ class DocumentUpdate:
             task.notice("a record replaces a different one with the same id; --name keeps two files apart")
         self._earlier |= {_hash_entry(new.item): old.statement.fact.id for new, old in pairs.items()}
         task.decisions.claimed.update(self._earlier.values())
+        if old and task.ctx.node_key.exists():
+            digest = file_parts.hide_digest(task.ctx.node_key, task.file_digest)
+            task.decisions.reread |= task.index.list_stored_from(tx, task.name, digest)
 
     def _may_continue(self, old: OldEntry) -> bool:
         is_exported = "recorded_at" in get_origin(old.statement.entry) and not statements.find_document(old.part)
@@ -659,7 +662,7 @@ class DocumentUpdate:
         """Return the new version of another entry, if this fact's entry was edited to the same text."""
         new = self._paired.get(fact.id)
         equal_id = new and facts.find_duplicate(tx, new, now, self._task.ctx.caller.actor)
-        is_merged = equal_id and not self._continued.keys().isdisjoint(histories.list_earlier(tx, equal_id))
+        is_merged = equal_id and not self._paired.keys().isdisjoint(histories.list_earlier(tx, equal_id))
         return equal_id if is_merged else None
 
     def _is_superseded(self, fact: Fact) -> bool:
@@ -678,11 +681,8 @@ class DocumentUpdate:
         ending = {fact.id for fact in gone if self._is_declared_over(fact)}
         if not task.report().lost or not self._sections:
             ending |= {fact.id for fact in gone if self._is_outdated(fact)}
-            if not self._is_damaged and not task.request.sheets and task.ctx.node_key.exists():
-                # The file is unchanged, so these facts are missing only because it is now read differently.
-                digest = file_parts.hide_digest(task.ctx.node_key, task.file_digest)
-                reread = task.index.list_stored_from(tx, task.name, digest) if self._unpaired else set()
-                ending |= {fact.id for fact in gone if fact.id in reread}
+            if not self._is_damaged and not task.request.sheets:
+                ending |= {fact.id for fact in gone if fact.id in task.decisions.reread and self._unpaired}
             ending.update(self._earlier.values())
         remaining = [fact for fact in gone if fact.id not in ending and fact.id not in self._outlived]
         if task.request.end_missing and not self._is_damaged:

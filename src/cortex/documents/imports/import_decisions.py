@@ -72,6 +72,8 @@ class UserDecisions:
         self._forgotten: ForgottenLines | None = None
         # The facts that an entry of this import continues. No second entry may.
         self.claimed: set[str] = set()
+        # The facts that were stored from the very bytes that their file has now. Only the reader can have changed.
+        self.reread: set[str] = set()
 
     def may_exist(self, tx: Tx, project: str) -> bool:
         if project not in self._may_exist:
@@ -260,6 +262,9 @@ class EntryJudge:
         if earlier.dismissal and part.is_record and _is_same_row(part, to_part(earlier.entry)):
             return Verdict(new, earlier.dismissal)
         is_in_place = _is_in_place(new, earlier.entry)
+        if fact.id in self._decisions.reread and earlier.decision in {"corrected", "dismissed"}:
+            body = statement.last_read
+            is_in_place = True
         action = rule.decide(statement, body, has_moved=not (earlier.edits and is_in_place))
         if action == "add":
             return Verdict(new)
