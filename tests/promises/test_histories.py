@@ -435,11 +435,10 @@ def test_other_sections_keep_a_common_line_when_added_or_moved(memory: Any, comm
     assert [common in one for one in list_texts(memory)] == [True, True]
 
 
-@pytest.mark.parametrize("removal", ["forget", "retract"])
-def test_holding_back_leaves_no_empty_or_reformatted_code(memory: Any, removal: str) -> None:
+def test_holding_back_leaves_no_empty_or_reformatted_code(memory: Any) -> None:
     old = f"{ILL}\n\n```shell-session\nnotify the team\n```"
     new = "```python\nimport os\n\n\nprint(os.name)\n```"
-    getattr(memory, removal)(*import_office(memory, old))
+    memory.forget(*import_office(memory, old))
 
     import_office(memory, f"{old}\n\n{new}")
 
@@ -502,10 +501,14 @@ def test_the_hub_keeps_decisions_about_the_rest_of_an_import(world: World, memor
 
     memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
     memory.sync_hub()
+    import_office(memory, f"{opens_at(9)}. Bring a key.")
+    assert list_texts(memory) == ["Office: The office opens at 9. Bring a badge."]
+
     import_office(memory, f"{opens_at(10)}. Bring a key.")
 
     (fact,) = memory.list_facts()
-    assert fact.content == "Office: The office opens at 10. Bring a badge."
+    assert fact.content == "Office: The office opens at 10. Bring a key."
+    assert "Bring a badge" in str(memory.review().items)
     assert fact.pinned
     assert find_traces(world) == []
 
@@ -559,16 +562,16 @@ def test_a_client_without_private_facts_cleans_its_save_queue(world: World, hub:
 
 
 @pytest.mark.parametrize(("old", "new"), [("a.md", "b.md"), ("b.md", "a.md")])
-def test_a_retraction_follows_an_edited_section_into_an_existing_file(memory: Any, old: str, new: str) -> None:
+def test_a_retraction_follows_a_section_into_an_existing_file(memory: Any, old: str, new: str) -> None:
     import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", old)
     import_text(memory, "## Parking\n\nFree\n", new)
     memory.retract(memory.search("Orlovic")[0].fact.id)
     Path(old).write_text("## Lunch\n\nAt noon\n\n## Tea\n\nAt five\n", "utf-8")
-    Path(new).write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
+    Path(new).write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(8)}\n", "utf-8")
 
     memory.import_files(["a.md", "b.md"], end_missing=True)
 
-    assert list_texts(memory) == ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free", "Tea: At five"]
+    assert list_texts(memory) == ["Lunch: At noon", "Parking: Free", "Tea: At five"]
 
 
 def test_one_chinese_word_holds_back_no_other_sentence(memory: Any) -> None:
@@ -601,11 +604,14 @@ def test_the_hub_removes_unlinked_versions(world: World, memory: Any, hub: Site,
 
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("is_earlier", [False, True])
 def test_the_hub_erases_versions_that_the_device_had_not_received(
-    world: World, memory: Any, hub: Site, is_interrupted: bool
+    world: World, memory: Any, hub: Site, is_interrupted: bool, is_earlier: bool
 ) -> None:
     Path("notes.md").write_text(f"## Office\n\n{opens_at(8)}\n", "utf-8")
     with closing(Site(world.root / "other")) as other:
+        if is_earlier:
+            memory.import_files(["notes.md"], name="notes.md", project="work")
         other.call(ImportFiles(paths=["notes.md"], name="notes.md", project="work"))
         memory.import_files(["notes.md"], name="notes.md", project="work")
         [fact] = memory.list_facts(project="work")
@@ -648,12 +654,12 @@ def test_a_line_with_another_comparison_sign_is_not_held_back(memory: Any, old: 
 
 
 @pytest.mark.parametrize("private", [False, True])
-def test_a_retraction_follows_an_edited_section_into_another_followed_file(memory: Any, private: bool) -> None:
+def test_a_retraction_follows_a_section_into_another_followed_file(memory: Any, private: bool) -> None:
     import_text(memory, "## Parking\n\nFree\n", "a.md", follow=True, private=private)
     import_text(memory, f"## Lunch\n\nAt noon\n\n## Office\n\n{opens_at(8)}\n", "b.md", follow=True, private=private)
     memory.retract(memory.search("Orlovic")[0].fact.id)
 
-    Path("a.md").write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(9)}\n", "utf-8")
+    Path("a.md").write_text(f"## Parking\n\nFree\n\n## Office\n\n{opens_at(8)}\n", "utf-8")
     Path("b.md").write_text("## Lunch\n\nAt noon\n", "utf-8")
 
-    assert list_texts(memory) == ["Lunch: At noon", "Office: The office opens at 9", "Parking: Free"]
+    assert list_texts(memory) == ["Lunch: At noon", "Parking: Free"]

@@ -18,7 +18,10 @@ from cortex.ops.context import Context
 from cortex.ops.erasure import received
 from cortex.ops.sync import forgotten_imports
 
-_FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
+_IS_LATER = (
+    "SELECT 1 FROM revision AS own CROSS JOIN revision AS other WHERE own.fact_id = ? AND own.number = 1"
+    " AND other.fact_id = ? AND other.number = 1 AND other.rev > own.rev AND (other.log = own.log OR ?)"
+)
 
 
 async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
@@ -32,7 +35,7 @@ async def record_unlinked(ctx: Context, peer: str, part: LogRange) -> None:
 
     def plan(tx: Tx) -> SyncFollowUp:
         now = compute_effective_now(tx, ctx.now())
-        latest = sorted(one for one in fact_ids if would_be_forgotten(tx, one) and _is_latest(tx, one, now))
+        latest = sorted(one for one in fact_ids if would_be_forgotten(tx, one) and _is_latest(tx, one, fact_ids, now))
         planned = plan_erasure(tx, latest, EVERYWHERE, now)
         erased = [one for one in planned.erased if one not in fact_ids]
         return SyncFollowUp(peer, awaited=latest, erased=erased, ended=planned.shadowed)
@@ -66,15 +69,15 @@ async def complete_follow_ups(ctx: Context, peer: str | None) -> int:
     return erased
 
 
-def _is_latest(tx: Tx, fact_id: str, now: str) -> bool:
-    """Check for an entry's last version. A device also erases inferred ones, whose other lines are not forgotten."""
-    own = query_value(tx, _FIRST_REV, (fact_id,))
-    if own is None:
-        return False
+def _is_latest(tx: Tx, fact_id: str, erased: set[str], now: str) -> bool:
+    """Check for an entry's last version. A device also erases inferred ones, whose other lines are not forgotten.
+
+    A later version from another device counts only if it is `erased` too. The device may not have received it.
+    """
     if versions.is_current(tx, fact_id, now):
         return True
     others = versions.list_same_entry(tx, fact_id)
-    return bool(others) and all(str(query_value(tx, _FIRST_REV, (one,))) < str(own) for one in others)
+    return bool(others) and not any(query_value(tx, _IS_LATER, (fact_id, one, one in erased)) for one in others)
 
 
 def _read_due(tx: Tx, peer: str | None) -> dict[str, SyncFollowUp]:
