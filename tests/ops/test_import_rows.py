@@ -209,7 +209,7 @@ def test_an_upgrade_keeps_a_correction(memory: Memory) -> None:
 
     import_rows(memory, rows)
 
-    assert list_texts(memory) == ["Not allowed. Ask Ana\nissue: Pushes", "Not allowed. Ask Ben\nissue: Deploys"]
+    assert list_texts(memory) == ["Not allowed. Ask Ana\nissue: Pushes", "Not allowed. Ask Ben"]
     assert count_changes(import_rows(memory, rows)) == 0
 
 

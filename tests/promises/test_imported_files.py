@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 import cortex
+from cortex.documents.entries import rule
 from cortex.documents.imports import document_updates
 
 ILL = "Orlo is ill today."
@@ -90,15 +91,59 @@ def wander(notes: Notes, name: str) -> Iterator[int]:
 
 
 @each_format
-def test_a_pin_and_a_correction_follow_the_entry(notes: Notes, name: str) -> None:
+def test_an_unchanged_entry_keeps_its_correction_and_pin(notes: Notes, name: str) -> None:
     notes.write({name: FILES[name]})
     notes.memory.pin(notes.find("Orlo").id)
     notes.correct("is ill", "is well")
+    corrected = notes.find("Orlo")
+    edited_elsewhere = FILES[name].replace("third", "fourth")
+
+    notes.write({name: edited_elsewhere})
+    assert notes.find("Orlo") == corrected
+
+    notes.write({f"moved-{name}": edited_elsewhere})
+    assert notes.find("Orlo").content == corrected.content
+    assert notes.find("Orlo").pinned
+    assert not notes.list_review("changed")
+
+
+@each_format
+def test_an_unchanged_entry_stays_retracted(notes: Notes, name: str) -> None:
+    notes.write({name: FILES[name]})
+    notes.memory.retract(notes.find("Orlo").id)
+    edited_elsewhere = FILES[name].replace("third", "fourth")
+
+    for files in ({name: edited_elsewhere}, {f"moved-{name}": edited_elsewhere}, {}, {name: FILES[name]}):
+        notes.write(files)
+        assert not notes.list_facts("office opens")
+
+
+@each_format
+def test_a_changed_entry_replaces_a_correction_and_keeps_the_pin(notes: Notes, name: str) -> None:
+    notes.write({name: FILES[name]})
+    notes.memory.pin(notes.find("Orlo").id)
+    notes.correct("is ill", "is well")
+    corrected = notes.find("Orlo")
 
     for hour in wander(notes, name):
-        assert notes.find("Orlo").content.endswith(f"Orlo is well today. The office opens at {hour}.")
+        assert notes.find("Orlo").content.endswith(f"{ILL} The office opens at {hour}.")
         assert notes.find("Orlo").pinned
         assert len(notes.list_facts()) == 2
+        assert len(notes.list_review("changed")) == 1
+
+    assert corrected.id in [version.id for version in notes.memory.history(notes.find("Orlo").id).versions]
+    assert corrected.content in [revision.content for revision in notes.memory.history(corrected.id).revisions]
+
+
+@each_format
+def test_a_changed_entry_returns_whole_after_a_retraction(notes: Notes, name: str) -> None:
+    notes.write({name: FILES[name]})
+    notes.memory.retract(notes.find("Orlo").id)
+
+    report = notes.write({name: open_at(name, 9)})
+
+    assert notes.find("Orlo").content.endswith(f"{ILL} The office opens at 9.")
+    assert rule.RETURNED in str(report.files[0].notices)
 
 
 @each_format
@@ -115,11 +160,10 @@ def test_forget_erases_every_version(notes: Notes, name: str) -> None:
 
 
 @each_format
-@pytest.mark.parametrize("removal", ["retract", "forget"])
-def test_removed_sentences_stay_out(notes: Notes, name: str, removal: str) -> None:
+def test_forgotten_sentences_stay_out(notes: Notes, name: str) -> None:
     notes.write({name: open_at(name, 7)})
     notes.write({name: FILES[name]})
-    getattr(notes.memory, removal)(notes.find("Orlo").id)
+    notes.memory.forget(notes.find("Orlo").id)
     notes.write({f"moved-{name}": FILES[name]})
     assert not notes.list_facts("office opens")
 
@@ -157,9 +201,9 @@ def test_a_retraction_follows_a_section_into_another_file(notes: Notes) -> None:
     notes.write({"a.md": FILES["a.md"], "b.md": "## Two\n\nSecond\n"})
     notes.memory.retract(notes.find("Orlo").id)
 
-    for text in (TEXT, TEXT.replace("8", "9")):
-        notes.write({"a.md": f"## Billing\n\n{OTHER}\n", "b.md": f"## Two\n\nSecond\n\n## Office\n\n{text}\n"})
-        assert not notes.list_facts("Orlo")
+    notes.write({"a.md": f"## Billing\n\n{OTHER}\n", "b.md": f"## Two\n\nSecond\n\n## Office\n\n{TEXT}\n"})
+
+    assert not notes.list_facts("Orlo")
 
 
 @pytest.mark.parametrize("is_corrected", [False, True])
@@ -248,14 +292,14 @@ def test_a_fact_stored_by_hand_outlives_its_entry(notes: Notes, name: str, is_fi
 
 
 @each_format
-def test_the_review_asks_if_both_changed_a_sentence(notes: Notes, name: str) -> None:
+def test_the_review_offers_a_correction_that_the_file_replaced(notes: Notes, name: str) -> None:
     notes.write({name: FILES[name]})
     notes.correct("at 8", "at noon")
 
     report = notes.write({name: open_at(name, 9)})
     notes.write({f"b-{name}": open_at(name, 10)})
 
-    assert "cortex review" in str(report.files[0].notices)
+    assert rule.OVERRULED in str(report.files[0].notices)
     assert "at 10" in notes.find("Orlo").content
     (item,) = notes.list_review("changed")
     assert "at noon" in str(item)
@@ -273,9 +317,11 @@ def test_a_correction_survives_an_undone_retraction(notes: Notes, name: str) -> 
     notes.memory.review_decide([item.id], "retract")
     notes.memory.review_undo()
 
-    for text in (FILES[name].replace("third", "fourth"), open_at(name, 9)):
-        notes.write({name: text})
-        assert "is well" in notes.find("Orlo").content
+    notes.write({name: FILES[name].replace("third", "fourth")})
+    assert "is well" in notes.find("Orlo").content
+
+    notes.write({name: open_at(name, 9)})
+    assert "is well" in str(notes.list_review("changed"))
 
 
 def test_a_review_decision_follows_the_entry(notes: Notes) -> None:
@@ -294,7 +340,7 @@ def test_an_edit_keeps_a_fact_stored_under_the_sections_key(notes: Notes) -> Non
 
     for hour in (9, 9, 10):
         notes.write({"a.md": open_at("a.md", hour)})
-        assert notes.list_texts()[1:] == [f"Office: The office opens at {hour}.", "We work from home"]
+        assert notes.list_texts()[1:] == [f"Office: {ILL} The office opens at {hour}.", "We work from home"]
 
 
 def test_a_large_file_is_read_twice(notes: Notes, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -303,7 +349,8 @@ def test_a_large_file_is_read_twice(notes: Notes, monkeypatch: pytest.MonkeyPatc
     notes.correct("is ill", "is well")
 
     assert notes.write({"ids.csv": open_at("ids.csv", 9)}).parts == first.parts
-    assert "at 9" in notes.find("is well").content
+    assert notes.find("Orlo").content == f"{ILL} The office opens at 9."
+    assert "is well" in str(notes.list_review("changed"))
 
 
 @pytest.mark.parametrize("date", ["2023-01-02", "2024-01-02", "2025-01-02"])

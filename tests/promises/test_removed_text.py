@@ -1,4 +1,4 @@
-"""Retracted and forgotten sentences stay out, whichever file and database they turn up in."""
+"""Dismissed entries and forgotten sentences stay out, whichever file and database they turn up in."""
 
 import os
 from collections.abc import Iterator
@@ -62,15 +62,18 @@ def forget_whole_entry(memory: Any) -> None:
 
 
 @pytest.mark.parametrize("how", ["retract", "end", "replace"])
-def test_a_section_arrives_edited_before_it_leaves_its_file(memory: Any, how: str) -> None:
+def test_a_dismissed_section_arrives_before_it_leaves_its_file(memory: Any, how: str) -> None:
     import_text(memory, LUNCH + office(8), "a.md")
     dismiss(memory, how)
 
-    for hour, old, new in ((9, "a.md", "b.md"), (10, "b.md", "c.md"), (11, "a.md", "c.md"), (12, "c.md", "a.md")):
-        import_text(memory, LUNCH + office(hour), new)
+    for old, new in (("a.md", "b.md"), ("b.md", "c.md"), ("c.md", "a.md")):
+        import_text(memory, LUNCH + office(8), new)
         assert not find_ids(memory, "Orlo")
         import_text(memory, LUNCH, old, end_missing=True)
-        assert [one for one in list_texts(memory) if "Office" in one] == [f"Office: The office opens at {hour}"]
+        assert not find_ids(memory, "Orlo")
+
+    import_text(memory, LUNCH + office(9), "a.md")
+    assert [one for one in list_texts(memory) if "Office" in one] == [f"Office: {opens_at(9)}"]
 
 
 @also_on_a_client
@@ -80,25 +83,26 @@ def test_a_moved_section_keeps_its_history_among_many_changed_files(memory: Any)
     for path in paths:
         path.write_text(LUNCH + office(8) * (path == paths[-1]), "utf-8")
     memory.import_files(["many"], follow=True)
-    retracted = dismiss(memory, "retract")
+    (moved,) = find_ids(memory, "Orlo")
 
     for path in paths:
-        path.write_text(LUNCH + "\n" + office(9) * (path == paths[0]), "utf-8")
+        path.write_text(LUNCH + "\n" + office(8) * (path == paths[0]), "utf-8")
     memory.import_files(["many"], follow=True)
 
-    assert not find_ids(memory, "Orlo")
-    assert find_ids(memory, "at 9") == [version.id for version in memory.history(retracted).versions]
+    assert find_ids(memory, "Orlo") == [version.id for version in memory.history(moved).versions]
 
 
-def test_a_retracted_section_is_merged_into_one_of_another_file(memory: Any) -> None:
+def test_forget_erases_a_retracted_section_that_moved_with_an_edit(memory: Any) -> None:
     import_text(memory, LUNCH + office(8), "a.md")
     import_text(memory, PARKING, "b.md")
-    dismiss(memory, "retract")
+    retracted = dismiss(memory, "retract")
+    import_text(memory, PARKING + office(9), "b.md")
+    import_text(memory, LUNCH, "a.md", end_missing=True)
 
-    for hour in (9, 10):
-        import_text(memory, PARKING + opens_at(hour) + "\n", "b.md")
-        assert not find_ids(memory, "Orlo")
-        assert find_ids(memory, f"at {hour}")
+    memory.forget(*find_ids(memory, "Orlo"))
+
+    with pytest.raises(cortex.NotFound):
+        memory.history(retracted)
 
 
 def test_an_edited_copy_joins_no_history_and_can_be_restored(memory: Any) -> None:
@@ -126,18 +130,14 @@ def test_a_retraction_leaves_common_sentences_and_unrelated_sections_alone(memor
 
 @also_on_a_client
 @pytest.mark.parametrize("how", ["retract", "replace"])
-def test_a_dismissed_share_does_not_return_privately(memory: Any, how: str) -> None:
+def test_a_dismissed_share_returns_privately_only_after_an_edit(memory: Any, how: str) -> None:
     memory.share_private(import_office(memory, opens_at(8), private=True))
     dismiss(memory, how)
 
-    for hour in (8, 9, 9, 10):
+    for hour in (8, 8, 9, 9, 10):
         Path("notes.md").write_text(office(hour), "utf-8")
         assert "was forgotten" not in str(memory.import_files(["notes.md"], private=True))
-        assert not find_ids(memory, "Orlo")
-        assert len(find_ids(memory, "opens")) == (hour > 8)
-
-    import_office(memory, opens_at(10), private=True, restore_forgotten=True)
-    assert find_ids(memory, "Orlo")
+        assert len(find_ids(memory, "Orlo")) == (hour > 8)
 
 
 @pytest.mark.parametrize("memory", ["client"], indirect=True)
@@ -161,7 +161,7 @@ def test_an_operator_makes_another_statement(memory: Any, removal: str) -> None:
         (fact_id,) = import_office(memory, f"Use x {sign}5 here.")
         getattr(memory, removal)(fact_id)
 
-    assert not import_office(memory, "> Use **x**>5\n> here.")
+    assert not import_office(memory, "> Use **x**>5\n> here." if removal == "forget" else "> Use **x** = -5\n> here.")
 
 
 def test_an_operator_before_a_forgotten_line_does_not_hide_it(memory: Any) -> None:
