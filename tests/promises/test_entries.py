@@ -1,0 +1,223 @@
+"""A database knows which fact came from which entry, wherever the facts go, and a restored entry gets its fact back."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import apsw
+import pytest
+from tests.cli.teams import run_git
+from tests.cluster.sync.sites import Site
+from tests.promises.test_imported_files import FILES, OTHER, each_format
+from tests.promises.test_releases import Installation
+
+import cortex
+
+WITHOUT_OFFICE = {
+    "a.md": f"## Billing\n\n{OTHER}\n",
+    "a.txt": f"{OTHER}\n",
+    "ids.csv": f"id,text\n2,{OTHER}\n",
+    "rows.csv": f"date,text\n2024-01-02,{OTHER}\n",
+    "a.json": f'[{{"id": 2, "text": "{OTHER}"}}]',
+}
+
+
+@pytest.fixture
+def memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    monkeypatch.setenv("CORTEX_HOME", str(tmp_path / "laptop"))
+    monkeypatch.setenv("CORTEX_PROJECT", "shop")
+    monkeypatch.setenv("CORTEX_EMBEDDER_KIND", "none")
+    (tmp_path / "notes").mkdir()
+    monkeypatch.chdir(tmp_path / "notes")
+    with cortex.open() as opened:
+        yield opened
+
+
+@pytest.fixture
+def second(memory: Any, tmp_path: Path) -> Iterator[Any]:
+    """Another device of the same hub."""
+    with closing(Site(tmp_path / "hub", "node").serve()) as hub, cortex.open(home=tmp_path / "desktop") as desktop:
+        memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["admin"]))
+        desktop.set_hub(hub.url, key=hub.make_key(name="desktop", scopes=["admin"]))
+        yield desktop
+        memory.close()
+
+
+def take(memory: Any, name: str, text: str, **options: Any) -> tuple[int, int, int]:
+    """Import a file, and return the numbers of stored, revised and ended facts."""
+    Path(name).write_text(text, "utf-8")
+    report = memory.import_files([name], name=name, end_missing=True, **options)
+    assert report.complete
+    return report.stored, report.revised, report.ended
+
+
+def list_office(memory: Any, **options: Any) -> list[Any]:
+    return [fact for fact in memory.list_facts(**options) if "office" in fact.content]
+
+
+def pin_and_vote(memory: Any) -> tuple[object, ...]:
+    (fact,) = list_office(memory)
+    memory.pin(fact.id)
+    memory.vote(fact.id, 1)
+    return describe_office(memory)
+
+
+def describe_office(memory: Any) -> tuple[object, ...]:
+    (fact,) = list_office(memory)
+    votes = [(vote.agent, vote.vote) for vote in memory.votes(fact.id).votes]
+    assert votes
+    return fact.id, fact.content, fact.pinned, fact.verdict, fact.consensus_score, votes
+
+
+def sync(*devices: Any) -> None:
+    for device in devices:
+        device.sync_hub()
+
+
+def read_entries(home: Path) -> list[Any]:
+    query = (
+        "SELECT p.name, e.document, e.fact_id, r.number, e.hash = r.fingerprint FROM entry AS e"
+        " LEFT JOIN project AS p ON p.id = e.project_id LEFT JOIN revision AS r ON r.id = e.revision_id ORDER BY 3, 4, 2"
+    )
+    with closing(apsw.Connection(str(home / "cortex.db"), flags=apsw.SQLITE_OPEN_READONLY)) as connection:
+        connection.set_busy_timeout(60_000)
+        return connection.execute(query).fetchall()
+
+
+def import_and_correct(memory: Any) -> None:
+    for name in FILES:
+        take(memory, name, build_own_text(name))
+    for fact in list_office(memory):
+        memory.revise(fact.id, content=fact.content.replace("is ill", "is well"))
+
+
+def build_own_text(name: str) -> str:
+    """Return a file that has no entry in common with the others."""
+    number = list(FILES).index(name)
+    return FILES[name].replace("at 8", f"at {number}").replace("third", f"day {number}")
+
+
+def check_files_are_known(memory: Any, project: str = "shop") -> None:
+    """Check that the unchanged files change nothing, and that a deleted entry ends its fact."""
+    before = memory.list_facts(project=project)
+    assert len(before) == 2 * len(FILES)
+    assert sorted(one.name for one in memory.documents(project=project).documents) == sorted(FILES)
+    for name in FILES:
+        assert take(memory, name, build_own_text(name), project=project) == (0, 0, 0)
+    assert memory.list_facts(project=project) == before
+    assert take(memory, "a.txt", build_own_text("a.txt").partition("\n")[0] + "\n", project=project) == (0, 0, 1)
+
+
+@each_format
+@pytest.mark.parametrize("is_corrected", [False, True])
+def test_a_restored_entry_gets_its_id_pin_and_votes_back(memory: Any, name: str, is_corrected: bool) -> None:
+    take(memory, name, FILES[name])
+    if is_corrected:
+        memory.revise(list_office(memory)[0].id, content="The office is closed")
+    before = pin_and_vote(memory)
+
+    for _ in range(3):
+        take(memory, name, WITHOUT_OFFICE[name])
+        assert len(list_office(memory)) == is_corrected
+        take(memory, name, FILES[name])
+        assert describe_office(memory) == before
+
+
+@pytest.mark.parametrize("is_file_deleted", [False, True])
+def test_a_followed_section_returns_with_git_revert(memory: Any, is_file_deleted: bool) -> None:
+    folder = Path.cwd()
+    run_git(folder, "init", "--initial-branch", "main")
+    Path("a.md").write_text(FILES["a.md"], "utf-8")
+    Path("other.md").write_text("## Lunch\n\nAt noon\n", "utf-8")
+    run_git(folder, "add", ".")
+    run_git(folder, "commit", "-m", "Add notes", GIT_AUTHOR_DATE="2024-03-01T12:00:00Z")
+    memory.import_files(["."], follow=True)
+    before = pin_and_vote(memory)
+
+    for _ in range(3):
+        Path("a.md").write_text(WITHOUT_OFFICE["a.md"], "utf-8")
+        if is_file_deleted:
+            Path("a.md").unlink()
+        run_git(folder, "commit", "-am", "Drop the office")
+        assert list_office(memory) == []
+        run_git(folder, "revert", "--no-edit", "HEAD")
+        assert describe_office(memory) == before
+
+
+@pytest.mark.parametrize("name", ["a.md", "a.txt", "ids.csv"])
+def test_an_entry_is_restored_on_a_second_device(memory: Any, second: Any, name: str) -> None:
+    take(memory, name, FILES[name])
+    pin_and_vote(memory)
+    sync(memory, second)
+    before = describe_office(memory)
+
+    for deleting, restoring in ((memory, second), (second, memory), (second, second)):
+        take(deleting, name, WITHOUT_OFFICE[name])
+        sync(deleting, memory, second)
+        assert list_office(restoring) == []
+        take(restoring, name, FILES[name])
+        sync(restoring, memory, second)
+        assert describe_office(memory) == before
+        assert describe_office(second) == before
+
+
+def test_a_new_device_knows_the_entries(memory: Any, second: Any, tmp_path: Path) -> None:
+    import_and_correct(memory)
+
+    sync(memory, second)
+
+    assert read_entries(tmp_path / "desktop") == read_entries(tmp_path / "laptop")
+    check_files_are_known(second)
+
+
+def test_a_restored_backup_knows_the_entries(memory: Any, tmp_path: Path) -> None:
+    import_and_correct(memory)
+    memory.backup(str(tmp_path / "backup.db"))
+    restored = Installation(tmp_path / "restored")
+    restored.environment["CORTEX_HOME"] = str(restored.home)
+
+    restored.run("restore", tmp_path / "backup.db")
+
+    assert read_entries(restored.home) == read_entries(tmp_path / "laptop")
+    with cortex.open(home=restored.home) as opened:
+        check_files_are_known(opened)
+
+
+@pytest.mark.parametrize("is_merged", [False, True])
+def test_entries_follow_their_project(memory: Any, second: Any, tmp_path: Path, is_merged: bool) -> None:
+    import_and_correct(memory)
+    if is_merged:
+        memory.retract(memory.store("The shop has moved", project="store").id)
+    sync(memory, second)
+
+    memory.rename_project("shop", "store", join=is_merged)
+    sync(memory, second)
+
+    entries = read_entries(tmp_path / "laptop")
+    assert {(project, has_hash) for project, *_, has_hash in entries} == {("store", True)}
+    assert read_entries(tmp_path / "desktop") == entries
+    check_files_are_known(second, "store")
+
+
+def test_reindexing_keeps_the_entries(memory: Any, tmp_path: Path) -> None:
+    import_and_correct(memory)
+    before = read_entries(tmp_path / "laptop")
+
+    memory.reindex()
+
+    assert read_entries(tmp_path / "laptop") == before
+    check_files_are_known(memory)
+
+
+def test_forget_leaves_no_entry(memory: Any, second: Any, tmp_path: Path) -> None:
+    import_and_correct(memory)
+    sync(memory, second)
+    assert read_entries(tmp_path / "desktop")
+
+    for fact in memory.list_facts():
+        memory.forget(fact.id)
+    sync(memory, second)
+
+    assert read_entries(tmp_path / "laptop") == []
+    assert read_entries(tmp_path / "desktop") == []
