@@ -1,12 +1,10 @@
 """The records of a team's files: its team memory (`documents/team/DESIGN.md`), and the paths that a project follows."""
 
-from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
 from cortex.base import ids, times
-from cortex.base.quoting import quote
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.mark_entries import ENTRY_KIND, FOLLOWED, FROM_COMMIT, TEAM_LINK, TEAM_VERSION, is_of_kind_sql
 from cortex.memory.facts import marks
@@ -68,44 +66,23 @@ def find_author(content: str, meta: dict[str, Any] | None) -> str | None:
     return f"git:{state['author'] or 'unknown'}"
 
 
-def describe_revision(tx: Tx, fact: Fact, now: str) -> list[str]:
-    """Return a note if a revision made a fact differ from its team file."""
-    if (file := _name_file(tx, fact.id)) is None:
-        return []
-    if fact.valid_until is not None and fact.valid_until <= now:
-        return describe_endings(tx, [fact.id])
+def name_difference(tx: Tx, fact: Fact) -> str | None:
+    """Return the part in which a revision made a team fact differ from its file, if any."""
     if labels.has_state(fact, "differs from file"):
-        return [f"{file} still has the old text: {_advise_sharing(fact.id)}"]
+        return "text"
     texts = f"SELECT DISTINCT {_FILE_COLUMNS} FROM revision WHERE fact_id = ? AND number >= ?"
     rows = tx.execute(texts, (fact.id, fact.revision - 1)).fetchall()
     has_new_text = rows[0][0] != rows[-1][0]
     if len(rows) == 1 or (has_new_text and _get_state(fact.meta)):  # the latter returns to the file's text
-        return []
-    return [f"{file} still has the old {'text' if has_new_text else 'properties'}: {_advise_sharing(fact.id)}"]
-
-
-def describe_endings(tx: Tx, fact_ids: Iterable[str], successor: str | None = None) -> list[str]:
-    """Return a note for each of these retracted or replaced facts that a team file still states."""
-    notes = []
-    for fact_id in dict.fromkeys(fact_ids):
-        if file := _name_file(tx, fact_id):
-            removal = f"run `cortex share --remove {ids.shorten_id(fact_id)}` to delete it, then commit and push"
-            notes.append(f"{file} still has the old text: {_advise_sharing(successor) if successor else removal}")
-    return notes
-
-
-def _advise_sharing(fact_id: str) -> str:
-    return f"run `cortex share {ids.shorten_id(fact_id)}` to update it, then commit and push"
-
-
-def _name_file(tx: Tx, fact_id: str) -> str | None:
-    if not is_team_fact(tx, fact_id):
         return None
-    latest = f"SELECT meta FROM revision WHERE fact_id = ? AND {HAS_STATE} ORDER BY number DESC LIMIT 1"
-    state = _get_state(msgspec.json.decode(str(query_value(tx, latest, (fact_id,)) or "{}")))
-    if state.get("deleted"):
-        return None
-    return f"the team's file {quote(str(state['path']))}" if "path" in state else f"the team's file in {TEAM_FOLDER}"
+    return "text" if has_new_text else "properties"
+
+
+def find_file(history: list[Fact]) -> tuple[str, Fact] | None:
+    """Return a team fact's path, which is empty before an import, and the revision with its text. None if deleted."""
+    state = next(filter(None, (_get_state(one.meta) for one in reversed(history))), {})
+    as_read = next((one for one in history if state and _has_text(state, one.content)), history[-1])
+    return None if state.get("deleted") else (str(state.get("path", "")), as_read)
 
 
 def _get_state(meta: dict[str, Any] | None) -> dict[str, Any]:

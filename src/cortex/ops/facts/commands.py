@@ -16,7 +16,7 @@ from cortex.ledger.mark_entries import LOST_ID_KEY
 from cortex.memory.admission import policy
 from cortex.memory.changes import bulk_insert, facts, import_runs, merge_projects, thread_numbers
 from cortex.memory.changes.facts import Inserted
-from cortex.memory.facts import entry_marks, lookup, pins, team
+from cortex.memory.facts import entry_marks, lookup, pins
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
 from cortex.memory.gate.labels import has_state
@@ -217,11 +217,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[ChainFact]) -> StoredFact:
     if not ended and fact.slot_before is None:
         return fact
-    former = [one.id for one in ended]
-    if fact.slot_before is not None and fact.slot_before != fact.slot_now:
-        former.append(fact.slot_before)
-    notes = [*team.describe_endings(tx, former, fact.id), *_describe_gap(tx, fact)]
-    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
+    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=_describe_gap(tx, fact))
 
 
 def _describe_gap(tx: Tx, fact: StoredFact) -> list[str]:
@@ -372,9 +368,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
         answer = make_written_fact(
             fact, self.new.personal, slot_before=before, slot_now=slots.find_current_id(tx, *slot)
         )
-        notes = [] if self.is_unchanged else team.describe_revision(tx, fact, log.ts)
-        notes += team.describe_endings(tx, [one.id for one in ended], fact.id)
-        notes += self.hiding.apply(tx, log)
+        notes = [*self.hiding.apply(tx, log)]
         if has_state(fact, "proposed"):
             from cortex.ops.facts.proposing import describe_waiting  # few facts are proposals
 
@@ -404,7 +398,6 @@ class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_r
         _retract_repeats(tx, log, fact)
         now = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         notes = replacing.describe_retraction(tx, fact, ProjectAccess(self.reach, hidden=self.hidden))
-        notes += team.describe_endings(tx, [fact.id])
         notes += self.hiding.apply(tx, log)
         return ChangedFact(**structs.asdict(fact), slot_before=before, slot_now=now, notes=notes)
 

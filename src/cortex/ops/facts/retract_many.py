@@ -6,12 +6,12 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
-from cortex.memory.facts import team
 from cortex.memory.learned.messages import list_repeats
 from cortex.memory.learned.source_messages import describe_hidden
 from cortex.memory.model import Fact
 from cortex.memory.versions import versions
 from cortex.ops.context import Context
+from cortex.ops.facts import old_texts
 from cortex.ops.facts.commands import withdraw_learned
 from cortex.ops.facts.hiding import hide_sources
 from cortex.ops.facts.selection import (
@@ -90,9 +90,7 @@ async def retract_many(ctx: Context, request: RetractFacts) -> RetractedFacts:
             batch = tuple(ids[start : start + RETRACT_BATCH_FACTS])
             await ctx.journal.commit(FactsRetracted(actor=ctx.caller.actor, at=ctx.now(), fact_ids=batch))
             ctx.progress(start + len(batch), len(ids), "retracting")
-    if await ctx.database.read(lambda tx: team.describe_endings(tx, ids)):
-        advice = "run `cortex share --remove ID...` to delete them, then commit and push"
-        note = f"{note} The team's files in {team.TEAM_FOLDER} still have the old text: {advice}.".lstrip()
+    note = " ".join([note, *await old_texts.describe_endings(ctx, ids)]).strip()
     return RetractedFacts(
         state="retracted" if request.yes else "preview", facts=len(ids), digest=digest, newest=newest, note=note
     )

@@ -42,7 +42,7 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.anchor_states import attach_anchors, attach_to_all
 from cortex.ops.consistency import has_reviewed_projects
 from cortex.ops.context import Context
-from cortex.ops.facts import anchoring, nearest, preferences, replacing, write_guard
+from cortex.ops.facts import anchoring, nearest, old_texts, preferences, replacing, write_guard
 from cortex.ops.facts.commands import (
     STORED_COMPARED_MAX,
     FactRetracted,
@@ -166,7 +166,7 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     if method or note or anchor_notes or warnings:
         notes = tuple(filter(None, (note, *anchor_notes.values(), *warnings)))
         command = structs.replace(command, compared_by=method, notes=notes)
-    fact = (await ctx.journal.commit(command))[0]
+    fact = await _note_old_texts(ctx, (await ctx.journal.commit(command))[0])
     if fact.meta or fact.duplicate:
         fact = await anchoring.describe_stored(ctx, fact, command.facts[0])
     if request.at and not fact.duplicate:
@@ -176,6 +176,13 @@ async def store(ctx: Context, request: StoreFact) -> StoredFact:
     if any(other.proposed for other in fact.nearest):
         fact = write_guard.add_notes(fact, [HOW_TO_VOTE])
     return await _confirm_known(ctx, fact)
+
+
+async def _note_old_texts[F: WrittenFact](ctx: Context, fact: F) -> F:
+    former = [one.id for one in fact.replaced]
+    if fact.slot_before not in (None, fact.slot_now, fact.id):
+        former.append(str(fact.slot_before))
+    return write_guard.add_notes(fact, await old_texts.describe_endings(ctx, former, fact.id))
 
 
 def _refuse_private(ctx: Context) -> NoReturn:
@@ -284,6 +291,7 @@ async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
     warnings = await write_guard.read_warnings(ctx)
     warnings += await write_guard.note_first_shares(ctx, (new.project for new in command.facts))
     stored = await attach_to_all(ctx, await ctx.journal.commit(command))
+    stored = [await _note_old_texts(ctx, fact) for fact in stored]
     for number, note in anchor_notes.items():
         stored[number] = write_guard.add_notes(stored[number], [note])
     if len(stored) <= STORED_COMPARED_MAX:  # a larger batch is a bulk load
@@ -440,7 +448,9 @@ async def _revise_version(ctx: Context, request: ReviseFact) -> WrittenFact:
         )
         try:
             fact = await attach_anchors(ctx, await write_guard.commit_with_warnings(ctx, command))
-            return write_guard.add_notes(fact, anchoring.describe_left_behind(fact, olds))
+            notes = [] if is_same else await old_texts.describe_revision(ctx, fact)
+            notes += anchoring.describe_left_behind(fact, olds)
+            return write_guard.add_notes(await _note_old_texts(ctx, fact), notes)
         except RevisionConflict:
             if request.if_revision is not None:
                 raise
@@ -489,6 +499,7 @@ async def retract(ctx: Context, request: RetractFact) -> ChangedFact:
         hiding=await _plan_hiding(ctx, fact_id),
     )
     retracted = await write_guard.commit_with_warnings(ctx, command)
+    notes += await old_texts.describe_endings(ctx, [fact_id])
     return await attach_anchors(ctx, write_guard.add_notes(retracted, notes))
 
 

@@ -10,7 +10,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Sensitive
 from cortex.ledger.mark_entries import DECISION
 from cortex.memory.anchors import gone
-from cortex.memory.facts import lookup, team
+from cortex.memory.facts import lookup
 from cortex.memory.learned.protection import make_server_salt
 from cortex.memory.model import UNSHARED_KEY, Fact, WrittenFact
 from cortex.memory.review import decisions
@@ -19,7 +19,7 @@ from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import ReviewStep, StepKind
 from cortex.memory.sessions import captured
 from cortex.memory.versions import slots
-from cortex.ops.facts import replacing
+from cortex.ops.facts import old_texts, replacing
 from cortex.ops.facts.admitting import ProposalAdmitted
 from cortex.ops.facts.pin import PinFact, explain_absence
 from cortex.ops.facts.read import ShowFact
@@ -113,7 +113,7 @@ class CaseChanges:
         self.add_step(row, StepKind.RESOLVED, 3 * is_true + 1 + read_truth(before))
         await self._mark_reviewed(row)
         if not is_true:
-            self.notes += await self.files.ctx.database.read(lambda tx: team.describe_endings(tx, [row.id]))
+            self.notes += await old_texts.describe_endings(self.files.ctx, [row.id])
         return f"Resolved {shorten_id(row.id)} as {resolution.truth}."
 
     async def _decide_update(self, action: ActionName) -> str:
@@ -264,8 +264,7 @@ class CaseChanges:
             self.notes.append(
                 f"Its key still has a newer value. If that is wrong, run `cortex retract {shorten_id(holder)}`."
             )
-        reverted = await self._read(row)
-        self.notes += await ctx.database.read(lambda tx: team.describe_revision(tx, reverted, ctx.now()))
+        self.notes += await old_texts.describe_revision(ctx, await self._read(row))
         return f"Reverted {shorten_id(row.id)} to revision {self.case.base}."
 
     async def _revise(self, row: FactRow, text: str | None) -> None:
