@@ -49,7 +49,7 @@ class State:
     markers: Markers = ()
     # The markers of all its versions, which `forget` must erase.
     history: frozenset[str] = frozenset()
-    # The sentences that the user retracted. They stay out, although the file may still have them.
+    # The sentences that the user retracted. The entry stays out until it has another one, and then returns whole.
     retracted: frozenset[str] = frozenset()
     # The ids under which it was listed, oldest first.
     ids: tuple[str, ...] = ()
@@ -112,6 +112,8 @@ class Expected:
     statements: list[Statement] = field(default_factory=list)
     private: set[str] = field(default_factory=set)
     forgotten: set[str] = field(default_factory=set)
+    # Every text that an entry or a correction has had.
+    written: set[Markers] = field(default_factory=set)
     counter: int = 0
 
     def take_number(self) -> int:
@@ -147,6 +149,7 @@ class Expected:
         marker = self.create_marker(is_private=statement.state.is_private, edits=statement.state.markers[0])
         statement.state = statement.state.rewrite((marker, *statement.state.markers[1:]))
         statement.change(is_adopted=True)
+        self.written.add(statement.state.markers)
         return write_text(statement.state.markers)
 
     def forget(self, statement: Statement) -> None:
@@ -156,27 +159,24 @@ class Expected:
             statement.quoted_by.change(ids=())
         statement.state = State("forgotten", imported=state.imported, is_private=state.is_private)
 
+    def drop_forgotten(self, markers: Markers) -> Markers:
+        return tuple(marker for marker in markers if marker not in self.forgotten)
+
     def follow_file(self, statement: Statement) -> None:
-        """Apply whatever changed in a statement's file since Cortex last read it."""
+        """Leave the fact of an unchanged entry alone, and replace that of a changed entry whole."""
         if statement.in_file == statement.state.imported:
             return
         statement.change(imported=statement.in_file)
         before = statement.state
-        markers = tuple(marker for marker in statement.in_file if marker not in self.forgotten | before.retracted)
-        if not markers:
+        markers = self.drop_forgotten(statement.in_file)
+        if before.retracted.issuperset(markers):
             if statement.is_current and not before.is_adopted:
                 statement.change(status="dropped")
             return
         if before.status == "forgotten":
             self._release_file_owners(statement)
-        # An edit changes only the last sentence. The first stays as the user left it: corrected, or withdrawn.
-        is_withdrawn = before.status in {"retracted", "replaced"}
-        if is_withdrawn:
-            markers = markers[-1:]
-        elif statement.is_current:
-            markers = (*before.markers[:-1], markers[-1])
-        statement.state = replace(before.rewrite(markers), is_adopted=markers[0] not in statement.in_file)
-        if is_withdrawn:  # nothing is promised about the pin of a withdrawn fact
+        statement.state = replace(before.rewrite(markers), is_adopted=False)
+        if before.status in {"retracted", "replaced"}:  # nothing is promised about the pin of a withdrawn fact
             statement.alternatives.append(replace(statement.state, is_pinned=not before.is_pinned))
 
     def _release_file_owners(self, heir: Statement) -> None:

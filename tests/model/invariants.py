@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
-from tests.model.expected import MARKER, MARKER_CHARS, Markers, State, Statement, find_markers
+from tests.model.expected import MARKER, MARKER_CHARS, Markers, State, Statement, find_markers, write_text
 from tests.model.sandbox import Sandbox
 from tests.model.world import World
 
@@ -50,7 +50,18 @@ def list_facts(memory: Any, *, may_overlap: bool = False, may_repeat: Container[
     return {identify_fact(fact): fact for fact in facts}
 
 
+def check_texts(world: World, facts: dict[Markers, Fact], place: str) -> None:
+    """Check that a fact from an entry or a correction has a text that someone wrote, without forgotten sentences."""
+    texts = set(map(world.expected.drop_forgotten, world.expected.written))
+    known = {marker for markers in texts for marker in markers}
+    for markers, fact in facts.items():
+        if known.intersection(markers):
+            is_written = markers in texts and write_text(markers) in " ".join(fact.content.split())
+            assert is_written, f"UNWRITTEN{place}: {fact.content}"
+
+
 def compare_facts(world: World, facts: dict[Markers, Fact], statements: list[Statement], place: str = "") -> None:
+    check_texts(world, facts, place)
     wanted = {statement.state.markers: statement for statement in statements}
     extra = [facts[markers].content for markers in facts.keys() - wanted.keys()]
     lost = wanted.keys() - facts.keys()

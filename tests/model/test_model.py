@@ -28,7 +28,8 @@ TOURS = (
     """,
     """
     start(sources=('memory',)); retract(); edit_dismissed_note(); add_entry(); edit_entry(); move_file()
-    remove_file_briefly(); delete_entry(); restate_and_delete_entry(); capture_rule(); review(); record_episodes()
+    remove_file_briefly(); remove_entry_briefly(); delete_entry(); restate_and_delete_entry(); capture_rule()
+    review(); record_episodes()
     end_session(has_lesson=True); back_up(is_encrypted=True); forget(); restore_damaged_database(table='transactions')
     """,
     """

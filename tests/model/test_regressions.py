@@ -101,7 +101,7 @@ SCRIPTS = {
     "a retracted edit stays out although the table of projects is damaged": """
         start(sources=('table',)); back_up(); edit_entry(); retract(); restore_damaged_database(table='project')
     """,
-    "a partly retracted entry whose correction was overruled ends with its file": """
+    "a retracted and edited entry whose correction was overruled ends with its file": """
         start(sources=('notes',)); retract(); edit_entry(); revise(); edit_entry(); delete_entry()
     """,
     "an edit under a new remote keeps its history after a restore": """
@@ -229,8 +229,8 @@ SCRIPTS = {
     "a device follows a file after the user retracted one of its facts": """
         start(sources=('tracked',), has_hub=True); edit_entry(); retract(pick=1); add_entry()
     """,
-    "a retracted note stays out after a move and an edit": """
-        start(sources=('memory',)); retract(); move_file(); edit_dismissed_note()
+    "a retracted note keeps its history through a move and an edit": """
+        start(sources=('memory',)); retract(); move_file(); edit_dismissed_note(); forget()
     """,
     "a restore keeps a shared entry of a private file retracted": """
         start(sources=('memory',)); back_up(); add_entry(); share_private(); retract(); restore(); restore()

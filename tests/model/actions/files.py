@@ -4,7 +4,7 @@ import json
 from collections.abc import Callable
 
 from tests.model.actions.registry import Targets, action, select_current, select_statements
-from tests.model.expected import Statement, write_sentence, write_text
+from tests.model.expected import Markers, Statement, write_sentence, write_text
 from tests.model.invariants import FACTS_MAX, check_files, check_laptop, list_facts, require_none
 from tests.model.sources import SOURCES, Source, Table, stamp_exactly
 from tests.model.world import World
@@ -21,8 +21,13 @@ def _add_entry(world: World, source: Source, sentences: int) -> None:
     world.expected.follow_file(statement)
 
 
-def _save_source(source: Source) -> None:
+def _write_source(source: Source) -> None:
+    source.world.expected.written.update(statement.in_file for statement in source.list_statements())
     source.write()
+
+
+def _save_source(source: Source) -> None:
+    _write_source(source)
     source.publish()
 
 
@@ -31,7 +36,7 @@ def start_source(world: World, name: str) -> None:
     world.sources[name] = source
     _add_entry(world, source, sentences=1)
     _add_entry(world, source, sentences=2)
-    source.write()
+    _write_source(source)
     source.start()
 
 
@@ -71,11 +76,14 @@ def _is_dismissed_note(statement: Statement) -> bool:
 
 @action(select_statements(lambda each: each.in_file and _is_dismissed_note(each) and not _is_published(each)), weight=4)
 def edit_dismissed_note(world: World, statement: Statement) -> None:
-    """Let the client extend a note that the user removed. Hooks may ignore it, but must not bring its old text back."""
-    removed = statement.in_file
-    statement.in_file = (*removed, world.expected.create_marker(is_private=True))
+    """Let the client extend a note that the user removed. It stays out, or returns whole if its file has moved."""
+    added = world.expected.create_marker(is_private=True)
+    statement.in_file = (*statement.in_file, added)
     _save_source(world.sources["memory"])
-    require_none("REVIVED", (markers for markers in list_facts(world.memory) if set(markers) & set(removed)))
+    if any(added in markers for markers in list_facts(world.memory)):
+        world.expected.follow_file(statement)
+        statement.change(is_private=True)
+    check_laptop(world)
     delete_entry(world, statement)
 
 
@@ -85,7 +93,7 @@ def edit_dismissed_note(world: World, statement: Statement) -> None:
 def edit_entry(world: World, statement: Statement) -> None:
     """Rewrite the last sentence of a section, row or note, whatever the user has done to its fact."""
     source = world.sources[statement.origin]
-    is_overruled = statement.is_current and statement.state.markers[-1] != statement.in_file[-1]
+    is_overruled = statement.is_current and statement.state.markers != world.expected.drop_forgotten(statement.in_file)
     marker = world.expected.create_marker(is_private=source.is_private, edits=statement.in_file[-1])
     statement.in_file = (*statement.in_file[:-1], marker)
     world.expected.follow_file(statement)
@@ -104,6 +112,29 @@ def delete_entry(world: World, statement: Statement) -> None:
     statement.in_file = ()
     world.expected.follow_file(statement)
     _save_source(world.sources[statement.origin])
+
+
+def _read_ids(world: World) -> dict[Markers, str]:
+    return {markers: fact.id for markers, fact in list_facts(world.memory).items()}
+
+
+def _require_same_ids(world: World, before: dict[Markers, str]) -> None:
+    after = _read_ids(world)
+    require_none("NEW ID", (markers for markers in before.keys() & after.keys() if before[markers] != after[markers]))
+
+
+@action(select_statements(lambda each: each.in_file), weight=2)
+def remove_entry_briefly(world: World, statement: Statement) -> None:
+    """Delete an entry and bring it back unchanged, as `git revert` does. Its fact keeps its id."""
+    source = world.sources[statement.origin]
+    before = _read_ids(world)
+    text = statement.in_file
+    statement.in_file = ()
+    _save_source(source)
+    list_facts(world.memory)
+    statement.in_file = text
+    _save_source(source)
+    _require_same_ids(world, before)
 
 
 @action(select_current(lambda each: each.in_file))
@@ -125,10 +156,12 @@ def move_file(world: World, source: Source) -> None:
 @action(select_sources(lambda source: source.name != "imported"), weight=2)
 def remove_file_briefly(world: World, source: Source) -> None:
     """Take a file away and put it back, as `git stash -u` and `git stash pop` do."""
+    before = _read_ids(world)
     source.remove()
     source.publish()
     list_facts(world.memory)
     _save_source(source)
+    _require_same_ids(world, before)
 
 
 @action(select_sources(lambda source: isinstance(source, Table)), weight=4)
