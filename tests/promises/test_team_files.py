@@ -9,10 +9,13 @@ import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate
 
+from cortex.documents.entries import rule
 from nodes import run_server
 
 OLD = "The build needs Node 18"
 NEW = "The build needs Node 22"
+OFFICE = "Orlo has the keys. The office opens at 8."
+CORRECTED = "Mia has the keys. The office opens at 8."
 MARK = "differs from the team's file"
 
 
@@ -191,42 +194,95 @@ def test_bare_clone_names_the_missing_refspec(team: Team, ana: Teammate) -> None
     assert ben.list_texts() == ["The build needs Node 20", NEW]
 
 
-@pytest.mark.parametrize("decision", ["forget", "retract"])
-def test_edit_does_not_bring_back_a_removed_sentence(ana: Teammate, decision: str) -> None:
+def test_edit_does_not_bring_back_a_forgotten_sentence(ana: Teammate) -> None:
     ana.write("orlo.md", "Orlo is ill. The office opens at 8.")
     ana.push()
     ana.run("share", "--follow")
-    ana.run(decision, ana.list_facts()[0]["id"])
+    ana.run("forget", ana.list_facts()[0]["id"])
     ana.git("mv", ".cortex/team/orlo.md", ".cortex/team/orlo-is-ill.md")
     ana.commit()
     for hour in (9, 10):
         ana.edit(f"at {hour - 1}", f"at {hour}")
         ana.push()
         assert ana.list_texts() == [f"The office opens at {hour}."]
-    if decision == "forget":
-        assert "orlo" not in ana.run("export").lower()
+    assert "orlo" not in ana.run("export").lower()
     ana.list_files()[0].unlink()
     ana.push()
     assert ana.list_texts() == []
 
 
-def test_correction_survives_or_goes_to_the_review(ana: Teammate) -> None:
-    ana.write("office.md", "Orlo has the keys. The office opens at 8.")
-    ana.push()
-    ana.run("share", "--follow")
-    ana.run("revise", ana.list_facts()[0]["id"], "Mia has the keys. The office opens at 8.")
-    ana.edit("at 8", "at 9")
-    ana.push()
-    assert ana.list_texts() == ["Mia has the keys. The office opens at 9."]
-    ana.edit("Orlo", "Nils")
-    ana.push()
-    (item,) = (item for item in ana.ask("review")["items"] if item["kind"] == "changed")
+def follow_office_file(mate: Teammate) -> str:
+    """Publish and follow one file, and return the id of its fact."""
+    mate.write("office.md", OFFICE)
+    mate.push()
+    mate.run("share", "--follow")
+    return mate.list_facts()[0]["id"]
+
+
+def publish_edit(mate: Teammate, old: str, new: str) -> str:
+    """Return the report of the update that reads the edit."""
+    mate.edit(old, new)
+    mate.push()
+    return mate.run("share", "--follow")
+
+
+def list_overruled(mate: Teammate) -> list[Any]:
+    return [item for item in mate.ask("review")["items"] if item["kind"] == "changed"]
+
+
+def test_retracted_file_returns_whole_once_it_has_a_new_sentence(ana: Teammate) -> None:
+    retracted = follow_office_file(ana)
+    ana.run("retract", retracted)
+    ana.git("mv", ".cortex/team/office.md", ".cortex/team/keys.md")
+    ana.commit()
+    assert rule.RETURNED not in publish_edit(ana, ". The", ".\nThe")
+    assert ana.list_texts() == []
+
+    assert f"keys.md {rule.RETURNED}" in publish_edit(ana, "at 8", "at 9")
+    assert ana.list_texts() == ["Orlo has the keys.\nThe office opens at 9."]
+    ana.run("forget", retracted)
+    assert ana.list_texts() == []
+
+
+def test_overruled_correction_is_offered_through_later_edits(ana: Teammate) -> None:
+    ana.run("revise", follow_office_file(ana), CORRECTED)
+
+    assert f"office.md {rule.OVERRULED}" in publish_edit(ana, "at 8", "at 9")
+    assert ana.list_texts() == ["Orlo has the keys. The office opens at 9."]
+    assert rule.OVERRULED not in publish_edit(ana, "Orlo", "Nils")
+    (item,) = list_overruled(ana)
     assert "still has the old text" in ana.run("review", item["id"], "--decide", "revert")
     ana.push()
     assert MARK in ana.run("list")
     ana.list_files()[0].unlink()
     ana.push()
-    assert ana.list_texts() == ["Mia has the keys. The office opens at 9."]
+    assert ana.list_texts() == [CORRECTED]
+
+
+def test_answered_correction_is_not_offered_again(ana: Teammate) -> None:
+    ana.run("revise", follow_office_file(ana), CORRECTED)
+    publish_edit(ana, "at 8", "at 9")
+    (item,) = list_overruled(ana)
+
+    ana.run("review", item["id"], "--decide", "keep")
+    publish_edit(ana, "at 9", "at 10")
+
+    assert list_overruled(ana) == []
+
+
+def test_reverted_deletion_restores_the_id_and_the_votes(ana: Teammate) -> None:
+    fact_id = follow_office_file(ana)
+    ana.run("vote", fact_id, "1")
+    before = ana.ask("show", fact_id)["votes"]
+    assert before
+    ana.list_files()[0].unlink()
+    ana.push()
+    assert ana.list_texts() == []
+
+    ana.revert()
+
+    assert [fact["id"] for fact in ana.list_facts()] == [fact_id]
+    assert ana.ask("show", fact_id)["votes"] == before
 
 
 def test_rename_with_an_edit_keeps_decisions(ana: Teammate) -> None:
@@ -244,7 +300,8 @@ def test_rename_with_an_edit_keeps_decisions(ana: Teammate) -> None:
     ana.write("unrelated.md", header + "Use tabs")
     ana.push()
     pins = {content: fact["pinned"] for content, fact in read_facts(ana).items()}
-    assert pins == {text.replace("Bo", "Cy").replace("week", "month"): True, "Use tabs": False}
+    assert pins == {text.replace("week", "month"): True, "Use tabs": False}
+    assert len(list_overruled(ana)) == 1
 
 
 def test_git_author_is_only_a_label_for_an_agents_key(ana: Teammate, home: Path) -> None:
@@ -298,19 +355,10 @@ def test_reported_text_names_its_key_and_is_compared_with_the_clone(
             assert mark in output
 
 
-def test_retracted_sentence_stays_out_after_the_rest_is_stored_by_hand(team: Team, ana: Teammate) -> None:
-    rest = "Releases are built on Fridays."
-    ben = team.join("ben")
+def test_text_that_was_also_stored_by_hand_outlives_an_edit(ana: Teammate) -> None:
+    follow_office_file(ana)
+    ana.store(OFFICE)
 
-    def share(text: str) -> dict[str, Any]:
-        ana.write("build.md", text)
-        ana.push()
-        ben.pull()
-        return read_facts(ben)
-
-    ben.ask("retract", share(f"{OLD}.")[f"{OLD}."]["id"])
-    assert share(f"{OLD}. {rest}").keys() == {rest}
-    ben.ask("store", rest)
-
-    for name in ("Olga", "Nils"):
-        assert share(f"{OLD}. {rest} {name} signs them.").keys() == {rest, f"{rest} {name} signs them."}
+    for hour in (9, 10):
+        publish_edit(ana, f"at {hour - 1}", f"at {hour}")
+        assert set(ana.list_texts()) == {OFFICE, OFFICE.replace("8", str(hour))}

@@ -1,7 +1,7 @@
 """Matching of team files with the facts that follow them."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
@@ -62,6 +62,16 @@ class LinkedFact:
             return {self.state.sums[0]}
         return {sums[0] for sums in (self.local_sums if self.standing == "twin" else self.local_sums[-1:])}
 
+    @property
+    def places(self) -> list[str]:
+        return [*self.file_ids, self.state.path if self.state else ""]
+
+    @property
+    def removed_as(self) -> list[str]:
+        """Its file's id and text together, if it was retracted or its file was deleted."""
+        is_removed = self.fact.retired_at or self.standing == "deleted"
+        return [self.state.file + self.state.sums[0]] if self.state and is_removed else []
+
 
 @dataclass(eq=False)
 class FileGroup:
@@ -73,6 +83,10 @@ class FileGroup:
     # A fact with the same text that the team does not own.
     twin: str | None = None
     former_ids: list[str] = field(default_factory=list)
+
+    @property
+    def places(self) -> list[str]:
+        return [*(file.id for file in self.files), *(file.path for file in self.files)]
 
 
 def group_files(files: Iterable[TeamFile]) -> list[FileGroup]:
@@ -141,7 +155,40 @@ def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> rule.Statement:
     return rule.Statement(last_read, text, decision, linked.has_lapsed)
 
 
-def find_twins(tx: Tx, project: str, now: str, statements: Iterable[FileGroup], owned: set[str]) -> None:
+def match_files(tx: Tx, project: str, now: str, groups: list[FileGroup], own: list[LinkedFact]) -> list[LinkedFact]:
+    """Set each group's `match` or `twin`, and return the facts that are left over.
+
+    Texts come before ids, so that a rename, a copy or a second file with the same text changes no fact.
+    """
+    preferred = sorted(own, key=lambda one: (one.shared_as is not None, one.fact.recorded_at), reverse=True)
+    pairing = Pairing(groups, preferred)
+
+    def match_texts(standing: Standing) -> None:
+        pairing.match(lambda group: group.sums[:1], lambda one: one.text_sums if one.standing == standing else ())
+
+    def match_places(*standings: Standing) -> None:
+        pairing.match(lambda group: group.places, lambda one: one.places if one.standing in standings else ())
+
+    match_texts("current")
+    match_texts("awaited")
+    owned = {one.fact.id for one in pairing.old if one.standing not in {"twin", "deleted"}}
+    _find_twins(tx, project, now, pairing.new, owned)
+    pairing.new = {group: None for group in pairing.new if group.twin is None}
+    match_texts("twin")
+    # A replacement has the file id of the fact that it replaced, so only the text tells which of them a file is.
+    pairing.match(lambda group: [file.id + group.sums[0] for file in group.files], lambda one: one.removed_as)
+    match_places("current")
+    match_texts("overruled")
+    match_places("awaited", "overruled")
+    match_texts("deleted")
+    match_places("deleted")
+    pairing.match(lambda group: group.former_ids, lambda one: one.file_ids if one.state else ())
+    for group, linked in pairing.pairs.items():
+        group.match = linked
+    return [one for one in own if one in pairing.old]
+
+
+def _find_twins(tx: Tx, project: str, now: str, statements: Iterable[FileGroup], owned: set[str]) -> None:
     """Find the current facts that have the text of an unmatched statement, and that briefings do not set apart."""
     wanted = {one.files[0].content: one for one in statements}
     if not wanted:
@@ -155,41 +202,3 @@ def find_twins(tx: Tx, project: str, now: str, statements: Iterable[FileGroup], 
     for fact_id, content in rows:
         if fact_id not in owned and (statement := wanted.pop(team.normalize_text(content), None)):
             statement.twin = fact_id
-
-
-class TeamPairing(Pairing[FileGroup, LinkedFact]):
-    """The ways to recognize a team file. Each looks only among the facts with one standing."""
-
-    def match_texts(self, standing: Standing) -> None:
-        self._match(standing, lambda group: group.sums[:1], lambda one: one.text_sums)
-
-    def match_ids(self, standing: Standing) -> None:
-        self._match(standing, lambda group: [file.id for file in group.files], lambda one: one.file_ids)
-
-    def match_unchanged(self, standing: Standing, *, only_retracted: bool = False) -> None:
-        """Match by id and text together. A replacement has the same file id as the fact that it replaced."""
-
-        def name_fact(linked: LinkedFact) -> list[str]:
-            if linked.state is None or (only_retracted and not linked.fact.retired_at):
-                return []
-            return [linked.state.file + linked.state.sums[0]]
-
-        self._match(standing, lambda group: [file.id + group.sums[0] for file in group.files], name_fact)
-
-    def match_renames(self, standing: Standing) -> None:
-        self._match(standing, lambda group: group.former_ids, lambda one: one.file_ids)
-
-    def match_paths(self, standing: Standing) -> None:
-        self._match(
-            standing,
-            lambda group: [file.path for file in group.files],
-            lambda one: [one.state.path if one.state else ""],
-        )
-
-    def _match(
-        self,
-        standing: Standing,
-        name_files: Callable[[FileGroup], Iterable[str]],
-        name_fact: Callable[[LinkedFact], Iterable[str]],
-    ) -> None:
-        self.match(name_files, lambda one: name_fact(one) if one.standing == standing else ())

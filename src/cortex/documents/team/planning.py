@@ -13,7 +13,7 @@ from cortex.documents.formats.items import sanitize_label
 from cortex.documents.imports.import_changes import ImportedChange
 from cortex.documents.team import files, matching
 from cortex.documents.team.files import TeamFile
-from cortex.documents.team.matching import FileGroup, LinkedFact, TeamPairing
+from cortex.documents.team.matching import FileGroup, LinkedFact
 from cortex.documents.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
 from cortex.errors import CortexError
 from cortex.memory.facts import team
@@ -56,11 +56,9 @@ class TeamPlan:
         self.continued: list[tuple[str, str]] = []
         self._forgotten_lines = holding_back.read(tx, ctx)
         self._origins = {file.id: request.origins[file.path] for file in request.files if file.path in request.origins}
-        self._links = team.read_links(tx, project)
         # A device that never had the text of a forgotten fact can only recognize its file.
-        self._erased_files = {
-            file_id for fact_id, (file_id, _) in self._links.items() if query_value(tx, _ERASED_UNSEEN, (fact_id,))
-        }
+        links = team.read_links(tx, project).items()
+        self._erased_files = {file for fact_id, (file, _) in links if query_value(tx, _ERASED_UNSEEN, (fact_id,))}
         # The keys whose holder this plan changes.
         self._holders: dict[str, str | None] = {}
         self._build()
@@ -76,7 +74,7 @@ class TeamPlan:
         self._unusable |= {team.name_entry(one) for path in self._unusable for one in files.list_path_ids(path)}
         names = {self._request.repository, *self._request.former_names}
         own = [one for one in linked if one.state is None or one.state.repository in names]
-        unmatched = self._match(statements, own)
+        unmatched = matching.match_files(self._tx, self._project, self.now, statements, own)
         taken = {file.id: one for one in statements for file in one.files}
         for one in unmatched:
             if self._has_lost_file(one, taken):
@@ -129,32 +127,6 @@ class TeamPlan:
 
     def _list_ids(self, file: TeamFile) -> list[str]:
         return [file.id, *(self._origins[file.id].former_ids if file.id in self._origins else ())]
-
-    def _match(self, statements: list[FileGroup], own: list[LinkedFact]) -> list[LinkedFact]:
-        """Match by text before id, so that a rename, a copy or a second file with the same text changes no fact."""
-        preferred = sorted(own, key=lambda one: (one.shared_as is not None, one.fact.recorded_at), reverse=True)
-        matcher = TeamPairing(statements, preferred)
-        matcher.match_texts("current")
-        matcher.match_texts("awaited")
-        owned = {one.fact.id for one in matcher.old if one.standing not in {"twin", "deleted"}}
-        matching.find_twins(self._tx, self._project, self.now, matcher.new, owned)
-        matcher.new = {one: None for one in matcher.new if one.twin is None}
-        matcher.match_texts("twin")
-        matcher.match_unchanged("overruled", only_retracted=True)
-        matcher.match_ids("current")
-        matcher.match_texts("overruled")
-        matcher.match_ids("awaited")
-        matcher.match_paths("current")
-        matcher.match_unchanged("deleted")
-        matcher.match_ids("overruled")
-        matcher.match_paths("overruled")
-        matcher.match_texts("deleted")
-        matcher.match_ids("deleted")
-        matcher.match_renames("current")
-        matcher.match_renames("overruled")
-        for statement, linked in matcher.pairs.items():
-            statement.match = linked
-        return [one for one in own if one in matcher.old]
 
     def _has_lost_file(self, linked: LinkedFact, taken: dict[str, FileGroup]) -> bool:
         if linked.state is not None:
