@@ -15,6 +15,8 @@ from cortex.requests import ListFacts
 
 FOLLOW = "--follow-memory"
 FACT = "Integration tests need a real database."
+OFFICE = "The office opens at 8. Lunch is at noon."
+CORRECTED = "The office opens at 9. Lunch is at noon."
 
 HANDBOOK = """\
 # Task Group: shop billing
@@ -148,21 +150,63 @@ def test_retracted_and_forgotten_notes_stay_gone(home: Home, notes: Path) -> Non
     assert follow(home) == []
 
 
-def test_pin_and_correction_survive_a_move_an_edit_and_a_deletion(home: Home, notes: Path) -> None:
-    path = write_note(notes / "a.md", "The office opens at 8. Lunch is at noon.")
+def correct_note(home: Home, path: Path) -> None:
+    write_note(path, OFFICE)
     follow(home)
     (fact,) = home.private_facts()
     with home.open() as memory:
         memory.pin(fact.id)
-        memory.revise(fact.id, content="The office opens at 9. Lunch is at noon.")
-    moved = path.rename(notes / "b.md")
-    follow(home)
-    write_note(moved, "The office opens at 8. Lunch is at one.")
-    assert follow(home) == ["The office opens at 9. Lunch is at one."]
+        memory.revise(fact.id, content=CORRECTED)
+
+
+def list_overruled(home: Home) -> list[str]:
+    with home.open() as memory:
+        return [item.id for item in memory.review(kinds=["changed"]).items]
+
+
+def test_pin_and_correction_survive_a_move_and_a_deletion(home: Home, notes: Path) -> None:
+    correct_note(home, notes / "a.md")
+
+    moved = (notes / "a.md").rename(notes / "b.md")
+    assert follow(home) == [CORRECTED]
     assert home.private_facts()[0].pinned
     moved.unlink()
-    write_note(path)
-    assert follow(home) == [FACT, "The office opens at 9. Lunch is at one."]
+    write_note(notes / "a.md")
+    assert follow(home) == [FACT, CORRECTED]
+
+
+@pytest.mark.parametrize(("decision", "kept"), [("revert", CORRECTED), ("keep", OFFICE.replace("noon", "two"))])
+def test_overruled_correction_is_offered_until_it_is_answered(
+    home: Home, notes: Path, decision: str, kept: str
+) -> None:
+    path = notes / "a.md"
+    correct_note(home, path)
+
+    for hour in ("one", "two"):
+        write_note(path, OFFICE.replace("noon", hour))
+        assert follow(home) == [OFFICE.replace("noon", hour)]
+        assert home.private_facts()[0].pinned
+        assert len(list_overruled(home)) == 1
+    asked = list_overruled(home)
+    with home.open() as memory:
+        memory.review_decide(asked, decision)
+    assert follow(home) == [kept]
+    assert list_overruled(home) == []
+
+
+def test_retracted_list_item_returns_whole_and_keeps_its_history(home: Home, notes: Path) -> None:
+    path = notes / "MEMORY.md"
+    path.write_text(f"- {OFFICE}\n")
+    follow(home)
+    (retracted,) = home.private_facts()
+    home.run("retract", retracted.id)
+
+    for hour in ("one", "two"):
+        path.write_text(f"- {OFFICE.replace('noon', hour)}\n")
+        assert follow(home) == [OFFICE.replace("noon", hour)]
+    with home.open() as memory:
+        memory.forget(home.private_facts()[0].id)
+        assert "office" not in str(memory.call(ListFacts(every=True)))
 
 
 def test_forgotten_line_stays_out_of_edited_and_moved_notes(home: Home, notes: Path) -> None:

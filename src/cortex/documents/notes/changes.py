@@ -69,14 +69,14 @@ class StoredNote(NamedTuple):
 class NoteChange(NamedTuple):
     """The `text` to store for an entry as the fact `fact_id`. It is a revision of `before`, if that is set.
 
-    A new fact continues the private fact `shared_id`, if the note was shared before this edit.
+    A new fact `continues` the history of a note that was shared or dismissed before this edit.
     """
 
     entry: NoteEntry
     text: str
     fact_id: str
     before: Fact | None
-    shared_id: str | None = None
+    continues: str | None = None
 
 
 class FolderChanges(Struct):
@@ -191,7 +191,8 @@ class _NoteMatcher:
             return self._continue(entry, text, stored.fact, action)
         if shared_id is None and self._was_shared(entry.note.id):  # the origin of an older fact has no note id
             shared_id = entry.note.id
-        return NoteChange(entry, text, self._choose_id(entry.note.id), None, shared_id)
+        dismissed_id = stored.fact.id if stored and action != "add" else None
+        return NoteChange(entry, text, self._choose_id(entry.note.id), None, shared_id or dismissed_id)
 
     def _continue(self, entry: NoteEntry, text: str, fact: Fact, action: rule.Action) -> NoteChange:
         from cortex.documents.entries import versions  # most hooks find no changed note
@@ -272,27 +273,31 @@ def _pair_notes(new: list[NoteEntry], vanished: dict[str, StoredNote], known_fil
     from cortex.documents.entries.pairing import CANDIDATES_MAX, Pairing
     from cortex.documents.formats import likeness
 
-    def list_new_places(entry: NoteEntry) -> list[str]:
-        if entry.note.folders is not None:  # Codex's task groups hold the notes of many projects
-            return []
-        return [entry.origin.file if entry.origin.file in known_files else _RENAMED]
+    rivals = {fact_id for fact_id, stored in vanished.items() if not _was_dismissed(stored)}
+    places = {fact_id: _list_places(stored.origin) for fact_id, stored in vanished.items()}
 
-    def list_old_places(fact_id: str) -> list[str]:
-        fact, origin = vanished[fact_id]
-        is_orphan = _is_current(fact) and not os.path.lexists(origin.file)
-        return [] if origin.deleted else [origin.file, _RENAMED if is_orphan else ""]
+    def find_place(entry: NoteEntry) -> str:
+        if entry.note.folders is not None:  # Codex's task groups hold the notes of many projects
+            return ""
+        return entry.origin.file if entry.origin.file in known_files else _RENAMED
 
     def is_alike(entry: NoteEntry, fact_id: str) -> bool:
         return likeness.are_alike(_drop_heading(vanished[fact_id].fact.content), _drop_heading(entry.note.text))
 
     def is_only_alike(entry: NoteEntry, fact_id: str) -> bool:
-        others = (one for one in pairing.old if one != fact_id and list_new_places(entry)[0] in list_old_places(one))
+        others = (one for one in pairing.old if one != fact_id and one in rivals and find_place(entry) in places[one])
         return is_alike(entry, fact_id) and not any(is_alike(entry, one) for one in islice(others, CANDIDATES_MAX))
 
     pairing = Pairing(new, reversed(vanished))
     pairing.match(lambda entry: [str(entry.origin.checksum)], lambda one: [str(vanished[one].origin.checksum)])
-    pairing.match(list_new_places, list_old_places, is_only_alike)
+    pairing.match(lambda entry: [find_place(entry)], places.__getitem__, is_only_alike)
     return {entry.note.id: vanished[fact_id] for entry, fact_id in pairing.pairs.items()}
+
+
+def _list_places(origin: NoteOrigin) -> list[str]:
+    if origin.deleted:
+        return []
+    return [origin.file] if os.path.lexists(origin.file) else [origin.file, _RENAMED]
 
 
 def _drop_heading(text: str) -> str:

@@ -54,7 +54,7 @@ async def _store_note(ctx: Context, change: NoteChange) -> None:
         valid_from=Instant(entry.at),
         project=USER if entry.personal else None,
     )
-    await capturing.store_once(ctx, change.fact_id, fact, continues=change.shared_id)
+    await capturing.store_once(ctx, change.fact_id, fact, continues=change.continues)
 
 
 async def _revise_note(ctx: Context, change: NoteChange, before: Fact) -> None:
