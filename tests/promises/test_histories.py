@@ -630,6 +630,32 @@ def test_the_hub_erases_versions_that_the_device_had_not_received(
     assert find_traces(world) == []
 
 
+@pytest.mark.parametrize("is_earlier", [False, True])
+@pytest.mark.parametrize("is_received", [False, True])
+@pytest.mark.parametrize(("name", "start"), [("a.txt", ""), ("rows.csv", "text\n"), ("ids.csv", "id,text\n1,")])
+def test_forget_erases_an_entry_that_two_devices_imported(
+    world: World, memory: Any, hub: Site, name: str, start: str, is_received: bool, is_earlier: bool
+) -> None:
+    Path(name).write_text(f"{start}{opens_at(8)}\n", "utf-8")
+    with closing(Site(world.root / "other")) as other:
+        if is_earlier:
+            memory.import_files([name], name=name, project="work")
+        other.call(ImportFiles(paths=[name], name=name, project="work"))
+        memory.import_files([name], name=name, project="work")
+        [fact] = memory.list_facts(project="work")
+        memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["admin"]))
+        memory.sync_hub()
+        other.join(hub).sync()
+    if is_received:
+        memory.sync_hub()
+
+    memory.forget(fact.id)
+    memory.sync_hub()
+
+    assert hub.column("SELECT content FROM revision WHERE content LIKE '%Orlovic%'") == []
+    assert find_traces(world) == []
+
+
 def test_the_hub_resumes_an_interrupted_check_for_forgotten_lines(memory: Any, hub: Site) -> None:
     forget_on_hub(hub)
     memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))

@@ -20,6 +20,13 @@ _SAME_KEY = (
     " CROSS JOIN revision AS r INDEXED BY revision_slot ON r.project_id = o.project_id AND r.key = o.key"
     " WHERE o.fact_id = ? AND o.number = 1 AND r.number = 1 AND r.fact_id <> o.fact_id"
 )
+# Without a key, only the text and the date show that another device has imported the same entry.
+_SAME_TEXT = (
+    f"SELECT r.fact_id, r.log = o.log, {file_parts.COLUMNS} FROM revision AS o CROSS JOIN revision AS r"
+    f" ON r.id IN (SELECT id FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint = o.fingerprint)"
+    " WHERE o.fact_id = ? AND o.number = 1 AND r.fact_id <> o.fact_id AND r.content = o.content"
+    " AND o.valid_from IN (o.recorded_at, r.valid_from)"
+)
 _SAME_START = (
     "SELECT o.fact_id FROM revision AS r JOIN revision AS o USING (project_id, key, valid_from)"
     " WHERE r.fact_id = ? AND r.retired_at IS NULL AND o.retired_at IS NULL ORDER BY o.rev DESC LIMIT 1"
@@ -61,7 +68,7 @@ def list_same_entry(tx: Tx, fact_id: str) -> list[str]:
         return []
     # A key that the file's author chose can have several values in one import. Those are separate statements.
     is_chosen_key = not str(first[1]).startswith(tuple(f"{name}#" for name in files))
-    rows: list[Any] = tx.execute(_SAME_KEY, (fact_id,)).fetchall()
+    rows: list[Any] = tx.execute(_SAME_TEXT if first[1] is None else _SAME_KEY, (fact_id,)).fetchall()
     return [
         other
         for other, is_same_import, *columns in rows
