@@ -32,23 +32,17 @@ class NewEntries:
         for identity in _list_item_identities(item):
             self._by_identity.setdefault(hash(identity), item if is_kept else None)
 
-    def match_identities(
-        self, gone: Sequence[Fact], name: str, kept_threads: set[str | None]
-    ) -> dict[str, Item | None]:
-        """Like `match`, but without comparing words."""
-        return {
-            fact.id: self._by_identity[known]
-            for fact in gone
-            for known in map(hash, _list_fact_identities(fact, name, kept_threads))
-            if known in self._by_identity
-        }
-
     def match(self, gone: Sequence[Fact], name: str, kept_threads: set[str | None]) -> dict[str, Item | None]:
         """Map the ids of the replaced facts to their new versions, if these are in memory.
 
         `kept_threads` holds the thread of each unchanged entry, or None for one without a thread.
         """
-        matched = self.match_identities(gone, name, kept_threads)
+        matched = {
+            fact.id: self._by_identity[known]
+            for fact in gone
+            for known in map(hash, _list_fact_identities(fact, name, kept_threads))
+            if known in self._by_identity
+        }
         taken = set(map(id, matched.values()))
         facts = [fact for fact in gone if fact.id not in matched and not is_section(fact)][:IMPORT_COMPARED_MAX]
         items = [item for item in self.compared if id(item) not in taken and not is_section(item)]

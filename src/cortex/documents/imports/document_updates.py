@@ -56,7 +56,6 @@ _PROVENANCE_START = f'"{file_parts.META_KEY}":'
 _TAKEN = (
     f"SELECT fingerprint FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint IN (SELECT value FROM json_each(?))"
 )
-_IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
 
 
 class DocumentUpdate:
@@ -433,7 +432,8 @@ class DocumentUpdate:
             self._undated[known.id] = structs.replace(item, valid_from=self._known.now)
             return self._undated[known.id]
         self._kept_threads.add(item.thread)
-        self._note_repeat(known, item)
+        if self._known.is_exported(known):
+            self.repeats.by_fact_id[known.id] = item
         if known.is_current and is_section(item):
             self._unchanged[known.id] = item
         if known.id not in self._seen and known.files[:1] in ([], [self._task.name]):
@@ -441,10 +441,6 @@ class DocumentUpdate:
         self._seen.add(known.id)
         is_shared = item.record_id is not None and known.files[:1] not in ([], [self._task.name])
         return structs.replace(item, key=known.key) if is_shared else item
-
-    def _note_repeat(self, known: KnownFact, item: Item) -> None:
-        if self._known.is_exported(known):
-            self.repeats.by_fact_id[known.id] = item
 
     def _date_repetition(self, item: Item, project: str) -> Item:
         """Give an undated entry the date of an earlier one that it repeats. A first import stores only that one."""

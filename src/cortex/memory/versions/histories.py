@@ -38,14 +38,6 @@ _LINKS = f"SELECT digest FROM transactions WHERE subject = ? AND kind = '{ENTRY_
 _PROJECT = "SELECT project_id FROM fact WHERE id = ?"
 IS_KEPT = "SELECT 1 FROM revision WHERE fact_id = ? AND retired_at IS NULL"
 _FIRST_REV = "SELECT rev FROM revision WHERE fact_id = ? ORDER BY number LIMIT 1"
-_OTHER_ID = " || '-' || ".join(
-    f"hex(substr(m.digest, {start}, {size}))" for start, size in ((17, 4), (21, 2), (23, 2), (25, 2), (27, 6))
-)
-# A WITH clause for `linked`, the ids that links lead to from the fact `?1`. It includes all those of `collect_ids`.
-WITH_LINKED = (
-    f"WITH RECURSIVE linked (id) AS (SELECT ?1 UNION SELECT lower({_OTHER_ID}) FROM linked CROSS JOIN transactions AS m"
-    f" ON m.subject IN ('{CONTINUES}' || substr(linked.id, 9), '{CONTINUED_BY}' || substr(linked.id, 9)))"
-)
 
 
 def join(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
