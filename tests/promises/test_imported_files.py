@@ -147,6 +147,20 @@ def test_a_changed_entry_returns_whole_after_a_retraction(notes: Notes, name: st
 
 
 @each_format
+def test_a_retracted_entry_keeps_its_history_through_moves_and_an_edit(notes: Notes, name: str) -> None:
+    notes.write({name: FILES[name]})
+    retracted = notes.find("Orlo")
+    notes.memory.retract(retracted.id)
+    notes.write({f"b-{name}": FILES[name]})
+    notes.write({f"c-{name}": FILES[name]})
+
+    report = notes.write({f"c-{name}": open_at(name, 9)})
+
+    assert rule.RETURNED in str(report.files[0].notices)
+    assert notes.find("Orlo").id in [version.id for version in notes.memory.history(retracted.id).versions]
+
+
+@each_format
 def test_forget_erases_every_version(notes: Notes, name: str) -> None:
     notes.write({name: FILES[name]})
     list(wander(notes, name))

@@ -44,6 +44,7 @@ _FIRST_ENTRY = (
     "SELECT e.hash, r.valid_until, r.valid_from, r.recorded_at FROM entry AS e CROSS JOIN revision AS r"
     " ON r.id = e.revision_id WHERE e.fact_id = ? AND r.number = 1"
 )
+_ARRIVED = f"SELECT id FROM fact WHERE id IN ({marks.select_marked_sql(ENTRY_GONE)}) AND project_id = {_PROJECT}"
 _BY_IDS = (
     "FROM json_each(:ids) AS j CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = j.value"
     " CROSS JOIN project AS p ON p.id = r.project_id WHERE r.retired_at IS NULL"
@@ -70,11 +71,20 @@ class DocumentIndex:
         self._project = project
         self._runs: dict[str, list[tuple[str, int]]] | None = None
         self._records: dict[int, str] | None = None
+        self._arrivals: dict[str, int] | None = None
 
     def list_ids(self, tx: Tx, name: str) -> list[str]:
         """Return the ids of a file's facts, oldest first, including ended and retracted ones."""
         query = f"SELECT e.fact_id {_ENTRIES} AND e.document = :name ORDER BY e.revision_id"
         return [str(fact_id) for (fact_id,) in tx.execute(query, {"project": self._project, "name": name})]
+
+    def list_arrived(self, tx: Tx, name: str) -> list[str]:
+        """Return the dismissed facts of other files whose entries were last seen in this one."""
+        if self._arrivals is None:
+            rows: list[Any] = tx.execute(_ARRIVED, {"project": self._project}).fetchall()
+            self._arrivals = {fact_id: marks.read_stored(tx, ENTRY_GONE, fact_id) for (fact_id,) in rows}
+        place = hash_document(name)
+        return [fact_id for fact_id, last_place in self._arrivals.items() if last_place == place]
 
     def list_names(self, tx: Tx) -> set[str]:
         return {str(name) for (name,) in tx.execute(f"SELECT e.document {_ENTRIES}", {"project": self._project})}
@@ -106,6 +116,11 @@ class DocumentIndex:
             for document, form, stored in rows:
                 self._runs[document].append((form, stored))
         return self._runs.get(name, [])
+
+
+def hash_document(name: str) -> int:
+    """Return the value of the mark ENTRY_GONE for an entry that has moved to this file. It is never 0 or 1."""
+    return int(file_parts.hash_text(name), 16) | 2
 
 
 def read_first_entry(tx: Tx, fact_id: str) -> FirstEntry | None:

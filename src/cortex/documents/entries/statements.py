@@ -140,7 +140,7 @@ def _has_version_beyond_copy(tx: Tx, original_id: str, copy_id: str) -> bool:
 
 def is_loose(tx: Tx, statement: StoredStatement) -> bool:
     """Check whether a statement's entry has left its file, so that it may turn up in another."""
-    return statement.has_lapsed or entry_marks.is_marked(tx, ENTRY_GONE, statement.fact.id)
+    return statement.has_lapsed or marks.read_stored(tx, ENTRY_GONE, statement.fact.id) == 1
 
 
 def to_part(entry: Fact | Item | RevisionContent) -> FilePart:

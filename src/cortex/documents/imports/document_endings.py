@@ -119,10 +119,13 @@ def _find_moved(tx: Tx, gone: list[Fact], now: str) -> dict[str, str]:
     return moved
 
 
-async def mark_gone(ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True) -> None:
+async def mark_gone(
+    ctx: Context, facts: Sequence[tuple[str, str]], *, is_gone: bool = True, document: str | None = None
+) -> None:
     """Record that facts, given with their projects, have outlived their entries, or that the entries are back."""
     for batch in batched(facts, limits.IMPORT_BATCH_FACTS):
-        await ctx.journal.commit(EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone))
+        command = EntriesMarked(actor=ctx.caller.actor, at=ctx.now(), facts=batch, is_gone=is_gone, document=document)
+        await ctx.journal.commit(command)
 
 
 async def end_entries(

@@ -33,7 +33,7 @@ from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
 from cortex.memory.changes import facts
 from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import entry_marks, file_parts, lookup
+from cortex.memory.facts import entry_marks, file_parts, lookup, marks
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects
@@ -103,6 +103,8 @@ class DocumentUpdate:
         self._earlier: dict[int, str] = {}
         # The paired entries, by the facts of their earlier versions.
         self._paired: dict[str, RevisionContent] = {}
+        # The dismissed facts of other files whose entries are now here, and their projects. An edit must find them.
+        self._arrived: dict[str, str] = {}
         # The revisions that bring back the facts whose entries have returned.
         self._returns: list[ImportedChange] = []
         # The facts that ended when their next versions were stored, each with whether the report counts that.
@@ -156,7 +158,8 @@ class DocumentUpdate:
     def _pair(self, tx: Tx) -> None:
         task = self._task
         pairing = EntryPairing(tx, task, self._known.now, self._kept_threads)
-        unseen = (one for one in self._known.ids if one not in self._seen and one not in self._undated)
+        own = dict.fromkeys([*self._known.ids, *task.index.list_arrived(tx, task.name)])
+        unseen = (one for one in own if one not in self._seen and one not in self._undated)
         old = [one for one in pairing.read_entries(unseen) if self._may_continue(one)]
         entries = [self._describe_new(tx, item) for item in self._unpaired]
         if task.guessed_codec:
@@ -254,6 +257,8 @@ class DocumentUpdate:
                 self._paired[earlier_id] = verdict.new
             if verdict.kept is not None:
                 self._seen.add(verdict.kept)
+            if verdict.dismissed is not None and self._has_arrived(tx, verdict.dismissed):
+                self._arrived[verdict.dismissed.id] = verdict.dismissed.project
             if self._bring_back(tx, verdict):
                 continue
             if not verdict.reason:
@@ -267,6 +272,12 @@ class DocumentUpdate:
         stored = self._find_copies(tx, accepted, now)
         own = set(map(id, stored))
         return stored, tuple(self._build_version(tx, verdict, now) for verdict in verdicts if id(verdict.new) in own)
+
+    def _has_arrived(self, tx: Tx, fact: Fact) -> bool:
+        """Check whether a fact is from another file, and its entry has not been seen in this one yet."""
+        name = self._task.name
+        is_own = name in (statements.to_part(fact).list_files() or [name])
+        return not is_own and marks.read_stored(tx, ENTRY_GONE, fact.id) != document_facts.hash_document(name)
 
     def _bring_back(self, tx: Tx, verdict: Verdict) -> bool:
         """Give an entry that has returned unchanged its former fact. Return False if it needs a new one."""
@@ -335,6 +346,7 @@ class DocumentUpdate:
         task.stored += len(self._returns)
         if not task.request.dry_run:
             await document_endings.commit_quietly(task.ctx, self._returns)
+            await document_endings.mark_gone(task.ctx, list(self._arrived.items()), document=task.name)
             if self._published:
                 key = task.ctx.node_key
                 await task.ctx.database.write(lambda tx: forgotten_lines.hash_shared_entries(tx, key, self._published))

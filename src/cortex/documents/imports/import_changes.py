@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.db.connect import Tx
-from cortex.documents.entries import versions
+from cortex.documents.entries import document_facts, versions
 from cortex.documents.imports.import_task import ImportTask
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
@@ -135,10 +135,15 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
 
     facts: tuple[tuple[str, str], ...]
     is_gone: bool
+    # The file that the entries have moved to.
+    document: str | None = None
 
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id, project in self.facts:
-            entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+            if self.document is None:
+                entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+            elif marks.can_mark(tx, log.actor):
+                marks.write_mark(tx, log, ENTRY_GONE, fact_id, project, document_facts.hash_document(self.document))
 
 
 class RestoreAnnounced(Command[None], frozen=True, kw_only=True, tag="restore_announced"):

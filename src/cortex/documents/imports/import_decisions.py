@@ -50,7 +50,7 @@ class Verdict(NamedTuple):
 
     `revisions` follow `new` at once, and repeat a person's changes. It continues the fact `earlier`, or the private
     fact `shared_id` that was shared. `kept` is a fact that already stands for the entry. `lapsed` is the last revision
-    before `earlier` ended, if the entry is back in its place.
+    before `earlier` ended, if the entry is back in its place. `dismissed` is the fact for which it is skipped.
     """
 
     new: RevisionContent
@@ -61,6 +61,7 @@ class Verdict(NamedTuple):
     shared_id: str | None = None
     kept: str | None = None
     lapsed: Fact | None = None
+    dismissed: Fact | None = None
 
 
 class UserDecisions:
@@ -216,7 +217,7 @@ class EntryJudge:
             return self._continue(new, earlier)
         same = self._find_same(new)
         if same is not None and same.decision == "dismissed":
-            return Verdict(new, same.dismissal)
+            return Verdict(new, same.dismissal, dismissed=same.fact)
         if earlier is not None:
             return self._continue(new, earlier)
         if same is None or histories.list_later(self._tx, same.fact.id):
@@ -260,7 +261,7 @@ class EntryJudge:
         body = statements.split_label(part)[1]
         statement = earlier.describe()
         if earlier.dismissal and part.is_record and _is_same_row(part, to_part(earlier.entry)):
-            return Verdict(new, earlier.dismissal)
+            return Verdict(new, earlier.dismissal, dismissed=fact)
         is_in_place = _is_in_place(new, earlier.entry)
         if fact.id in self._decisions.reread and earlier.decision in {"corrected", "dismissed"}:
             body = statement.last_read
@@ -269,7 +270,7 @@ class EntryJudge:
         if action == "add":
             return Verdict(new)
         if action == "hold":
-            return Verdict(new, earlier.dismissal)
+            return Verdict(new, earlier.dismissal, dismissed=fact)
         if action == "keep":
             return _skip_revised(new, earlier)
         verdict = self._build_version(new, earlier, action)._replace(earlier=fact)
