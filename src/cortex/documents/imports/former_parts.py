@@ -70,7 +70,7 @@ def _has_pin(tx: Tx, task: ImportTask) -> bool:
 
 
 async def _find_former_splits(task: ImportTask, present: list[Item]) -> list[Item]:
-    """Return the earlier parts of the sections that are now split elsewhere, if one was pinned or corrected."""
+    """Return the earlier parts of the sections that are now split elsewhere, if the user decided about one."""
     if sum(len(item.content) for item in present) <= long_sections.IMPORT_SECTION_CHARS:
         return []
     options = task.request.read_options()
@@ -78,6 +78,9 @@ async def _find_former_splits(task: ImportTask, present: list[Item]) -> list[Ite
     texts = {item.content for item in present}
 
     def is_decided(tx: Tx, item: Item) -> bool:
+        dismissed = task.decisions.read_past(tx, task.project).list_dismissed(tx, task.ctx.now())
+        if any(entry.part.content == item.content for entry in dismissed):
+            return True
         fact_id = slots.find_current_id(tx, task.project, item.key, task.ctx.now())
         history = lookup.read_history(tx, fact_id) if fact_id else []
         if not history or history[0].content != item.content:
