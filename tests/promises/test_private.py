@@ -356,7 +356,7 @@ def test_upgrade_keeps_decisions_on_personal_files(ana: Teammate, node: Node, ro
 
 
 @pytest.mark.parametrize("name", [LOCAL, "../.claude/rules/{}.md"])
-def test_upgraded_client_revives_nothing_from_an_edited_file(ana: Teammate, node: Node, name: str, word: str) -> None:
+def test_upgraded_client_revives_only_the_edited_section(ana: Teammate, node: Node, name: str, word: str) -> None:
     connect(ana, node, "client")
     if name != LOCAL:
         ana.variables["CORTEX_PROJECT"] = "user"
@@ -374,8 +374,8 @@ def test_upgraded_client_revives_nothing_from_an_edited_file(ana: Teammate, node
         ana.run("retract", find_id(ana, "rebase"))
     write(path, f"{rules}Squash instead.\n")
     (command,) = re.findall(r"`cortex (import --private [^`]+)`", ana.run("doctor", code=1))
-    assert not re.search("tabs|at 8|Orlo|rebase", str(ana.list_texts()))
-    assert find_id(ana, "Squash")
+    assert not re.search("tabs|at 8|Orlo", str(ana.list_texts()))
+    assert find_id(ana, "Never rebase.\nSquash instead.")
     ana.run(*shlex.split(command))
     assert find_id(ana, "Orlo")
 
@@ -468,10 +468,13 @@ def test_note_that_a_colleague_removed_stays_out(
     sync(ana)
     ana.run(*removal, find_id(ana, word), "--db", str(node.db))
     sync(ana)
-    save_note(ana, f"Orlo has {word}. The office opens at 10.")
+    save_note(ana, f"Orlo has {word}. The office opens at 8.")
     assert word not in str(ana.list_texts())
-    if "retract" in removal:  # a forgotten note stays out as a whole
-        assert find_id(ana, "opens at 10")
+    save_note(ana, f"Orlo has {word}. The office opens at 10.")
+    if "retract" in removal:  # the changed note wins
+        assert ana.list_texts() == [f"Orlo has {word}. The office opens at 10."]
+    else:
+        assert word not in str(ana.list_texts())
 
 
 def test_notes_follow_the_privacy_rule_of_files(ana: Teammate) -> None:
