@@ -55,6 +55,8 @@ class State:
     ids: tuple[str, ...] = ()
     # The text that its file had when Cortex last read it.
     imported: Markers = ()
+    # The number of columns that its table had gained by then.
+    columns: int = 0
     is_private: bool = False
     is_pinned: bool = False
     # True if the user rewrote the file's text, shared it, or also stored it by hand. It then outlives its file.
@@ -74,6 +76,7 @@ class Statement:
     state: State = field(default_factory=State)
     # Its text in its file now. Empty if it has no file, or was deleted there.
     in_file: Markers = ()
+    columns_in_file: int = 0
     is_personal: bool = False
     key: str | None = None
     replaces: Statement | None = None
@@ -157,15 +160,23 @@ class Expected:
         self.forgotten |= state.history
         if statement.quoted_by is not None:  # the episode is erased, and stored again without the quote
             statement.quoted_by.change(ids=())
-        statement.state = State("forgotten", imported=state.imported, is_private=state.is_private)
+        statement.state = State(
+            "forgotten", imported=state.imported, columns=state.columns, is_private=state.is_private
+        )
 
     def drop_forgotten(self, markers: Markers) -> Markers:
         return tuple(marker for marker in markers if marker not in self.forgotten)
 
     def follow_file(self, statement: Statement) -> None:
         """Leave the fact of an unchanged entry alone, and replace that of a changed entry whole."""
+        # A new column changes a row, but does not undo its dismissal.
+        has_new_column = statement.is_current and statement.columns_in_file != statement.state.columns
+        statement.change(columns=statement.columns_in_file)
         if statement.in_file == statement.state.imported:
-            return
+            if not (has_new_column and statement.in_file):
+                return
+            # A row's first extra columns look like a newer reading of the same row, which keeps a correction.
+            statement.alternatives.append(statement.state)
         statement.change(imported=statement.in_file)
         before = statement.state
         markers = self.drop_forgotten(statement.in_file)

@@ -281,6 +281,10 @@ SCRIPTS = {
         start(sources=('table', 'notes'), is_client=True); restate_and_delete_entry(pick=8); tidy(undo=False)
         review(undo=True, decision='retract', pick=8); remove_file_briefly(pick=1)
     """,
+    "a corrected row stays one fact through new columns and a restore": """
+        start(sources=('table',)); add_column(); revise(); back_up(); add_column(); restore(); remove_file_briefly()
+        start(sources=('table',)); revise(); back_up(); add_column(); restore(); add_column(); remove_file_briefly()
+    """,
     "a row with a forgotten sentence and an added column is not cut off": """
         start(sources=('memory', 'table'), is_client=True); store_personal(); forget_on_hub(pick=3)
         forget(version='newest', pick=5); edit_entry(pick=1); edit_entry(pick=1); add_column(); truncate_table()

@@ -167,6 +167,9 @@ def remove_file_briefly(world: World, source: Source) -> None:
 @action(select_sources(lambda source: isinstance(source, Table)), weight=4)
 def add_column(world: World, table: Table) -> None:
     table.added_columns += 1
+    for statement in table.list_statements():
+        statement.columns_in_file += 1
+        world.expected.follow_file(statement)
     _save_source(table)
 
 
