@@ -17,7 +17,7 @@ from cortex.documents.formats import readers
 from cortex.documents.formats.detect import detect
 from cortex.documents.formats.items import Item
 from cortex.documents.formats.sources.collect import SourceFile
-from cortex.documents.imports.import_request import FileImported, ImportFiles
+from cortex.documents.imports.import_request import FileImported, ImportFiles, report_unread
 from cortex.errors import CortexError
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.erasure.erasure import is_forgotten
@@ -108,7 +108,4 @@ def _read_entries(source: SourceFile, request: ImportFiles, project: str) -> Ite
 
 def _report_refusal(source: SourceFile, problem: str) -> FileImported:
     error = f"cannot upload the file: {problem}; delete it from the file, or import it with --restore-forgotten"
-    return FileImported(
-        path=source.shown, format=source.format or "", stored=0, duplicates=0, skipped=0, skips=[], resumed_at=0,
-        projects=[], error=error,
-    )  # fmt: skip
+    return report_unread(source.shown, source.format or "", error=error)

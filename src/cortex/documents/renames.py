@@ -47,7 +47,9 @@ async def follow_renames(settings: Settings, private: Context | None, renames: S
         if since or not rename.is_reused:
             await asyncio.to_thread(recent_sessions.rename_project, settings, rename.old, rename.new)
             if may_follow_files(settings):
-                await asyncio.to_thread(_rename_sources, settings, rename)
+                from cortex.documents.watchlist import sources  # most memories follow no files
+
+                await asyncio.to_thread(sources.rename_project, settings, rename.old, rename.new)
 
 
 async def follow_server_renames(settings: Settings, private: Context | None, renames: Sequence[ProjectRename]) -> None:
@@ -121,11 +123,3 @@ async def _rename_private(private: Context, rename: ProjectRename) -> None:
     )
     with suppress(NotFound):  # another process was faster
         await private.journal.commit(command)
-
-
-def _rename_sources(settings: Settings, rename: ProjectRename) -> None:
-    from cortex.documents.watchlist import sources  # most memories follow no files
-
-    sources.change_sources(
-        settings, lambda each: structs.replace(each, project=rename.new) if each.project == rename.old else each
-    )

@@ -170,11 +170,9 @@ def judge_earlier_imports(settings: Settings, source: FollowedSource, state: Sou
         personal = {f"{name.rpartition('/')[0]}/" for name in personal}
 
     def add_names(each: FollowedSource) -> FollowedSource:
-        if each.id != source.id:
-            return each
         return structs.replace(each, exposed=tuple(sorted({*each.exposed, *personal})))
 
-    sources.change_sources(settings, add_names)
+    sources.update_source(settings, source.id, add_names)
     state.files.update({name: structs.replace(state.files[name], is_private=False) for name in paths})
     return True
 
@@ -212,8 +210,6 @@ def drop_names(settings: Settings, project: str, names: Collection[str]) -> None
 
 def record_held_back(settings: Settings, source: FollowedSource, path: str) -> None:
     def add(each: FollowedSource) -> FollowedSource:
-        if each.id != source.id:
-            return each
         return structs.replace(each, held_back=tuple(sorted({*each.held_back, path})))
 
-    sources.change_sources(settings, add)
+    sources.update_source(settings, source.id, add)

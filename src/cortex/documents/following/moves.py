@@ -44,15 +44,13 @@ def follow_move(run: SourceRun, commit: str) -> Fate:
         return "deleted"  # the other source imports the files
 
     def move(each: FollowedSource) -> FollowedSource:
-        if each.id != source.id:
-            return each
         excluded = tuple(_rename_document(name, old, new) for name in each.excluded)
         left_out = tuple(_rename_document(name, old, new) for name in each.left_out)
         return structs.replace(each, path=str(root / new), moved_from=start, excluded=excluded, left_out=left_out)
 
     for name in source.excluded:
         run.state.files.pop(name, None)
-    sources.change_sources(run.access.settings, move)
+    sources.update_source(run.access.settings, source.id, move)
     run.source = move(source)
     return "moved"
 
@@ -122,8 +120,7 @@ def move_source(settings: Settings, old: FollowedSource, new: FollowedSource) ->
     state = sources.read_state(settings, old)
     state.files = {name: _move_file(file, old, new) for name, file in state.files.items()}
     sources.write_state(settings, old, state)
-    moved = structs.replace(new, id=old.id, exposed=old.exposed)
-    sources.change_sources(settings, lambda each: moved if each.id == old.id else each)
+    sources.update_source(settings, old.id, lambda _: structs.replace(new, id=old.id, exposed=old.exposed))
 
 
 def _move_file(file: FollowedFile, old: FollowedSource, new: FollowedSource) -> FollowedFile:

@@ -8,6 +8,7 @@ import os
 import tempfile
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import batched
 from pathlib import Path
 
 from msgspec import structs
@@ -52,9 +53,8 @@ def format_version(document: ImportedDocument | None) -> str:
 async def count_imports(call: Run, project: str, names: Sequence[str]) -> dict[str, ImportCount]:
     """Return the counts by document name."""
     counts: list[ImportCount] = []
-    for start in range(0, len(names), limits.IMPORT_FILES_MAX):
-        batch = list(names[start : start + limits.IMPORT_FILES_MAX])
-        counts += (await call(CountImports(names=batch, project=project))).documents
+    for batch in batched(names, limits.IMPORT_FILES_MAX):
+        counts += (await call(CountImports(names=list(batch), project=project))).documents
     return {count.name: count for count in counts}
 
 

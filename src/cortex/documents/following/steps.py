@@ -15,7 +15,6 @@ from cortex.base.request_base import Request, get_project, has_project, spans_al
 from cortex.base.system.invocation import make_absolute
 from cortex.documents.following.outdated import UNFINISHED_NOTE, OutdatedFiles, find_outdated
 from cortex.documents.watchlist import check, sources
-from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.memory.projects.projects import has_renames
 from cortex.ops.calls import OperationCall, add_notes
@@ -252,12 +251,7 @@ async def _end_documents(call: FollowedCall, request: EndDocuments) -> ImportedD
 
 async def _rename_project(call: FollowedCall, request: RenameProject) -> RenamedProject:
     result = await call.proceed(request)
-    old = check_name(request.old)
-
-    def rename(source: FollowedSource) -> FollowedSource:
-        return structs.replace(source, project=result.name) if source.project == old else source
-
-    await asyncio.to_thread(sources.change_sources, call.settings, rename)
+    await asyncio.to_thread(sources.rename_project, call.settings, check_name(request.old), result.name)
     return result
 
 

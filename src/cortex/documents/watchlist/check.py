@@ -147,5 +147,5 @@ def _follow_move(settings: Settings, source: FollowedSource, folder: Path | None
         return str(base / Path(path).relative_to(source.base)) if Path(path).is_relative_to(source.base) else path
 
     moved = structs.replace(source, path=move(source.path), repository=move(source.repository), base=str(base))
-    sources.change_sources(settings, lambda each: moved if each.id == source.id else each)
+    sources.update_source(settings, source.id, lambda _: moved)
     return moved

@@ -188,6 +188,14 @@ def remove_source(settings: Settings, source: FollowedSource) -> None:
     change_sources(settings, lambda each: None if _is_same(each, source) else each)
 
 
+def update_source(settings: Settings, source_id: str, change: Callable[[FollowedSource], FollowedSource]) -> None:
+    change_sources(settings, lambda each: change(each) if each.id == source_id else each)
+
+
+def rename_project(settings: Settings, old: str, new: str) -> None:
+    change_sources(settings, lambda each: structs.replace(each, project=new) if each.project == old else each)
+
+
 def change_sources(settings: Settings, change: Callable[[FollowedSource], FollowedSource | None]) -> None:
     """Replace each source by the result of `change`, or remove it if that is None."""
     if all(change(each) == each for each in list_sources(settings)):
@@ -236,8 +244,7 @@ def doubt_stamp(settings: Settings, project: str) -> None:
 
 
 def record_stamp(settings: Settings, adopted: FollowedSource, stamp: str) -> None:
-    options = {"stamp": stamp}
-    change_sources(settings, lambda each: structs.replace(each, options=options) if each.id == adopted.id else each)
+    update_source(settings, adopted.id, lambda each: structs.replace(each, options={"stamp": stamp}))
 
 
 def erase_team_problems(settings: Settings) -> None:
