@@ -303,7 +303,8 @@ def test_removed_lines_of_a_file_are_not_uploaded(ana, server, removal):
     ana.ask(removal, ana.find("migration")["id"])
     before = ana.texts()
     ana.connect(code=1)
-    ana.publish(RULES + "\nReviews are quick.\n")
+    heading = "\n## Speed\n" if removal == "retract" else ""  # an edit of the retracted section would bring it back
+    ana.publish(f"{RULES}{heading}\nReviews are quick.\n")
     assert ana.texts() == before
     assert find_files(server.folder, "migration script") == []
 
