@@ -669,7 +669,7 @@ class DocumentUpdate:
     def _find_merged(self, tx: Tx, fact: Fact, now: str) -> str | None:
         """Return the new version of another entry, if this fact's entry was edited to the same text."""
         new = self._paired.get(fact.id)
-        equal_id = new and facts.find_duplicate(tx, new, now, self._task.ctx.caller.actor)
+        equal_id = facts.find_duplicate(tx, new, now, self._task.ctx.caller.actor) if new else None
         is_merged = equal_id and not self._paired.keys().isdisjoint(histories.list_earlier(tx, equal_id))
         return equal_id if is_merged else None
 
