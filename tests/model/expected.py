@@ -211,6 +211,10 @@ class Expected:
         was_shared_since = statement.origin == "team" and not (saved.imported or stays_adopted or saved.is_private)
         if was_shared_since and statement.is_current and not statement.in_file:
             statement.change(status="dropped")  # its team file stays deleted, or has another text
+        is_deleted = now.status == "dropped" and not statement.in_file and statement.origin in {"team", "memory"}
+        if is_deleted and statement.is_current and saved.is_adopted:
+            # It keeps its id through edits, so a restore may repeat its end although the backup has a correction.
+            statement.alternatives.append(replace(saved, status="dropped", imported=now.imported))
         if saved.history & self.forgotten or now.status == "forgotten":
             self.forget(statement)
         if now.retracted - saved.retracted:

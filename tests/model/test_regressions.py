@@ -285,6 +285,10 @@ SCRIPTS = {
         start(sources=('table',)); add_column(); revise(); back_up(); add_column(); restore(); remove_file_briefly()
         start(sources=('table',)); revise(); back_up(); add_column(); restore(); add_column(); remove_file_briefly()
     """,
+    "a correction that was overruled and deleted since the backup can be forgotten after a restore": """
+        start(sources=('memory',)); revise(); back_up(); edit_entry(); delete_entry(); restore(); forget()
+        start(sources=('team',)); revise(); back_up(); edit_entry(); delete_entry(); restore(); forget()
+    """,
     "a row with a forgotten sentence and an added column is not cut off": """
         start(sources=('memory', 'table'), is_client=True); store_personal(); forget_on_hub(pick=3)
         forget(version='newest', pick=5); edit_entry(pick=1); edit_entry(pick=1); add_column(); truncate_table()
