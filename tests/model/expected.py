@@ -172,11 +172,8 @@ class Expected:
         # A new column changes a row, but does not undo its dismissal.
         has_new_column = statement.is_current and statement.columns_in_file != statement.state.columns
         statement.change(columns=statement.columns_in_file)
-        if statement.in_file == statement.state.imported:
-            if not (has_new_column and statement.in_file):
-                return
-            # A row's first extra columns look like a newer reading of the same row, which keeps a correction.
-            statement.alternatives.append(statement.state)
+        if statement.in_file == statement.state.imported and not (has_new_column and statement.in_file):
+            return
         statement.change(imported=statement.in_file)
         before = statement.state
         markers = self.drop_forgotten(statement.in_file)

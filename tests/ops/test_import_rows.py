@@ -213,6 +213,16 @@ def test_an_upgrade_keeps_a_correction(memory: Memory) -> None:
     assert count_changes(import_rows(memory, rows)) == 0
 
 
+def test_a_new_column_replaces_a_correction(memory: Memory) -> None:
+    import_rows(memory, [{"decision": "Not allowed. Ask Ana"}])
+    memory.call(ReviseFact(id=list_facts(memory)[0].id, content="Not allowed. Ask Ben"))
+
+    report = import_rows(memory, [{"decision": "Not allowed. Ask Ana", "issue": "Deploys"}])
+
+    assert list_texts(memory) == ["Not allowed. Ask Ana\nissue: Deploys"]
+    assert "cortex review" in str(report.files[0].notices)
+
+
 GRETA = {"text": "Asked for a refund", "customer": {"name": "Greta", "health": {"diagnosis": "diabetes"}}}
 
 

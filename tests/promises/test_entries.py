@@ -1,5 +1,8 @@
 """A database knows which fact came from which entry, wherever the facts go, and a restored entry gets its fact back."""
 
+import asyncio
+import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -13,6 +16,7 @@ from tests.promises.test_imported_files import FILES, OTHER, each_format
 from tests.promises.test_releases import Installation
 
 import cortex
+from cortex.documents.imports.document_updates import DocumentUpdate
 
 WITHOUT_OFFICE = {
     "a.md": f"## Billing\n\n{OTHER}\n",
@@ -221,3 +225,89 @@ def test_forget_leaves_no_entry(memory: Any, second: Any, tmp_path: Path) -> Non
 
     assert read_entries(tmp_path / "laptop") == []
     assert read_entries(tmp_path / "desktop") == []
+
+
+def import_text(memory: Any, name: str, text: str, **options: Any) -> list[str]:
+    """Import a file, and return the current texts."""
+    Path(name).write_text(text, "utf-8")
+    assert memory.import_files([name], end_missing=True, **options).complete
+    return sorted(fact.content for fact in memory.list_facts())
+
+
+def find_id(memory: Any, words: str) -> str:
+    (fact_id,) = (fact.id for fact in memory.list_facts() if words in fact.content)
+    return fact_id
+
+
+OFFICE = "## Office\n\nThe office opens at eight. Visitors sign in at the desk.\n"
+BILLING = f"## Billing\n\n{OTHER}\n\n"
+
+
+@pytest.mark.parametrize(
+    ("table", "name", "later"),
+    [
+        (
+            "date,text\n2024-01-02,The backup of the database failed\n",
+            "a.csv",
+            "2025-06-07,The backup of the database failed\n",
+        ),
+        ("name,manager\nAnna,Bob\n", "a.csv", "Bob,Anna\n"),
+        ("id,text\n1,Done\n", "b.csv", "id,text,status\n1,Migrate the billing database,Done\n"),
+    ],
+    ids=["another day", "swapped values", "another file's id"],
+)
+def test_a_retracted_row_hides_no_other_row(memory: Any, table: str, name: str, later: str) -> None:
+    import_text(memory, "a.csv", table)
+    memory.retract(find_id(memory, ""))
+
+    assert len(import_text(memory, name, table + later if name == "a.csv" else later)) == 1
+
+
+def test_editing_a_copy_leaves_the_original_retracted(memory: Any) -> None:
+    import_text(memory, "a.md", BILLING + OFFICE)
+    memory.retract(find_id(memory, "office"))
+    import_text(memory, "b.md", OFFICE)
+    before = import_text(memory, "b.md", OFFICE.replace("desk", "door"))
+
+    assert import_text(memory, "a.md", BILLING + OFFICE.replace("## Office", "## Opening hours")) == before
+
+
+@pytest.mark.parametrize(
+    ("old", "new"), [("## Office", "## Hours"), ("eight", "**eight**"), ("The office opens at eight. ", "")]
+)
+def test_a_retracted_share_stays_out_without_a_new_sentence(memory: Any, old: str, new: str) -> None:
+    import_text(memory, "a.md", OFFICE, private=True)
+    memory.retract(memory.share_private([find_id(memory, "office")]).facts[0].id)
+
+    assert import_text(memory, "a.md", OFFICE.replace(old, new), private=True) == []
+
+
+def test_a_fact_that_was_corrected_while_ended_returns_with_its_entry(memory: Any) -> None:
+    import_text(memory, "a.md", BILLING + OFFICE)
+    fact_id = find_id(memory, "office")
+    import_text(memory, "a.md", BILLING)
+    memory.revise(fact_id, content="The office opens at nine")
+
+    assert "The office opens at nine" in import_text(memory, "a.md", BILLING + OFFICE)
+
+
+def test_a_row_that_returns_twice_is_one_fact(memory: Any) -> None:
+    row = "The office opens at eight\n"
+    before = import_text(memory, "a.csv", f"text\n{row}{OTHER}\n")
+    import_text(memory, "a.csv", f"text\n{OTHER}\n")
+
+    assert import_text(memory, "a.csv", f"text\n{row}{OTHER}\n{row}") == before
+
+
+def test_two_imports_may_bring_back_the_same_entry(memory: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    before = import_text(memory, "a.md", BILLING + OFFICE)
+    import_text(memory, "a.md", BILLING)
+    finish = DocumentUpdate.finish
+
+    async def finish_second(*arguments: Any) -> None:
+        await asyncio.to_thread(subprocess.run, [sys.executable, "-m", "cortex", "import", "a.md"], check=True)
+        await finish(*arguments)
+
+    monkeypatch.setattr(DocumentUpdate, "finish", finish_second)
+
+    assert import_text(memory, "a.md", BILLING + OFFICE) == before

@@ -28,6 +28,7 @@ DAMAGE = (
 # Search indexes are large, and say nothing about a user's decisions.
 _DERIVED = (
     "sqlite_",
+    "entry",
     "revision_fts",
     "window_fts",
     "turn_fts",

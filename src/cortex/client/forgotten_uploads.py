@@ -66,8 +66,8 @@ class _RemovedText:
         uploaded = [fact_id for fact_id, link in links.items() if link.server_id and is_forgotten(tx, fact_id)]
         self._forgotten.drop_foreign(set(histories.collect_ids(tx, uploaded)))
         self._past = PastEntries(project)
-        self._has_dismissed = bool(uploads and self._past.list_dismissed(tx, self._now))
-        self.exists = bool(self._forgotten) or self._has_dismissed
+        self._dismissed = {old.part.identify() for old in self._past.list_dismissed(tx, self._now)} if uploads else ()
+        self.exists = bool(self._forgotten or self._dismissed)
 
     async def find_in(self, ask: Ask, entries: Iterator[tuple[str, RevisionContent]]) -> str | None:
         """Describe the first entry with removed text that the server's facts for it do not have yet."""
@@ -83,10 +83,10 @@ class _RemovedText:
     def _find_removal(self, new: RevisionContent, known: str) -> Literal["forgot", "retracted"] | None:
         if self._forgotten.remove_from(self._tx, new, known) is not new:
             return "forgot"
-        if not self._has_dismissed:
+        if not self._dismissed:
             return None
         part = statements.to_part(new)
-        is_same = any(old.part.identify() == part.identify() for old in self._past.list_dismissed(self._tx, self._now))
+        is_same = part.identify() in self._dismissed
         return "retracted" if is_same or self._past.find_dismissed(self._tx, part, self._now) else None
 
 

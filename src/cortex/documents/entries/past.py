@@ -9,9 +9,10 @@ from cortex.db.connect import Tx
 from cortex.documents.entries import statements
 from cortex.documents.entries.pairing import CANDIDATES_MAX
 from cortex.memory.erasure import record_values
-from cortex.memory.facts import file_parts, text_lines
+from cortex.memory.facts import file_parts, lookup, text_lines
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import Words
+from cortex.memory.versions import histories
 
 _PROJECT = "(SELECT id FROM project WHERE name = ?)"
 _RETIRED = (
@@ -82,7 +83,7 @@ class PastEntries:
         rows: list[Any] = tx.execute(_DISMISSED, (self._project,)).fetchall()
         for fact_id, *values in rows:
             part = FilePart(*values)
-            if part.thread is not None or not part.list_files() or statements.is_continued(tx, fact_id):
+            if part.thread is not None or not part.list_files() or _has_changed(tx, fact_id, part):
                 continue
             statement = statements.read_statement(tx, fact_id, now)
             if statement is None or not statement.dismissal:
@@ -105,15 +106,24 @@ class PastEntries:
         return next((old for old in candidates if _is_repeat(part, words, old)), None)
 
 
+def _has_changed(tx: Tx, fact_id: str, part: FilePart) -> bool:
+    """Check whether an entry has a later version in its own file. One in another file may be an edited copy."""
+    later = (lookup.read_history(tx, one) for one in histories.list_later(tx, fact_id))
+    documents = (statements.find_document(statements.to_part(history[0])) for history in later if history)
+    return statements.find_document(part) in documents and statements.is_continued(tx, fact_id)
+
+
 def _is_repeat(part: FilePart, words: frozenset[Words], old: DismissedEntry) -> bool:
     if part.is_record != old.part.is_record:
         return False
     if not part.is_record:
         return words <= old.words and any(map(text_lines.is_distinctive, words))
+    if statements.find_document(part) in old.part.list_files():  # the pairing has found it to be another row
+        return False
     ids = {statements.find_anchor(part), statements.find_anchor(old.part)}
     if None not in ids and len(ids) > 1:
         return False
-    is_specific = None not in ids or len(old.words) > 1 or any(map(text_lines.is_distinctive, old.words))
+    is_specific = len(old.words) > 1 or any(map(text_lines.is_distinctive, old.words))
     return is_specific and old.words <= words
 
 

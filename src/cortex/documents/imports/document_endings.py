@@ -14,9 +14,10 @@ from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.imports import import_changes
 from cortex.documents.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
+from cortex.errors import RevisionConflict
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.facts import entry_marks, file_parts
+from cortex.memory.facts import entry_marks, file_parts, lookup
 from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
@@ -193,6 +194,18 @@ def build_return(tx: Tx, lapsed: Fact) -> ImportedChange | None:
     salt = replacing.read_salt(tx, lapsed)
     new = RevisionContent(id=lapsed.id, project=lapsed.project, **fields.as_stored(lapsed), salt=salt, dated=True)
     return ImportedChange(new, lapsed.revision + 1)
+
+
+async def commit_returns(ctx: Context, returns: Sequence[ImportedChange]) -> None:
+    """Commit the results of `build_return`, unless another import has brought the same facts back meanwhile."""
+
+    def list_waiting(tx: Tx) -> list[ImportedChange]:
+        return [one for one in returns if lookup.get_current(tx, one.new.id).valid_until != one.new.valid_until]
+
+    try:
+        await commit_quietly(ctx, returns)
+    except RevisionConflict:
+        await commit_quietly(ctx, await ctx.database.read(list_waiting))
 
 
 def free_key(ctx: Context, fact: Fact) -> ImportedChange:

@@ -105,8 +105,9 @@ class DocumentUpdate:
         self._paired: dict[str, RevisionContent] = {}
         # The dismissed facts of other files whose entries are now here, and their projects. An edit must find them.
         self._arrived: dict[str, str] = {}
-        # The revisions that bring back the facts whose entries have returned.
-        self._returns: list[ImportedChange] = []
+        # The revisions that bring back the facts whose entries have returned, by what the entries state.
+        self._returns: dict[tuple[object, ...], ImportedChange] = {}
+        self._returned_again = 0
         # The facts that ended when their next versions were stored, each with whether the report counts that.
         self._continued: dict[str, bool] = {}
         # The facts whose entries were deleted from the file.
@@ -281,6 +282,11 @@ class DocumentUpdate:
 
     def _bring_back(self, tx: Tx, verdict: Verdict) -> bool:
         """Give an entry that has returned unchanged its former fact. Return False if it needs a new one."""
+        new = verdict.new
+        stated = new.content, new.type, new.key, new.thread, new.seq, new.dated and new.valid_from
+        if stated in self._returns and not verdict.reason:
+            self._returned_again += 1
+            return True
         lapsed = verdict.lapsed
         last = (verdict.new, *verdict.revisions)[-1]
         if lapsed is None or lapsed.id in self._seen or (lapsed.content, lapsed.key) != (last.content, last.key):
@@ -288,7 +294,7 @@ class DocumentUpdate:
         if not _has_same_details(last, lapsed, self._task.name) or (lapsed.key and not _has_own_key(lapsed)):
             return False
         if change := document_endings.build_return(tx, lapsed):
-            self._returns.append(change)
+            self._returns[stated] = change
             self._seen.add(lapsed.id)
         return change is not None
 
@@ -343,9 +349,8 @@ class DocumentUpdate:
     async def finish(self, run: ImportRun) -> None:
         """Apply the collected changes. Call this after all entries are compared and stored."""
         task = self._task
-        task.stored += len(self._returns)
         if not task.request.dry_run:
-            await document_endings.commit_quietly(task.ctx, self._returns)
+            await document_endings.commit_returns(task.ctx, list(self._returns.values()))
             await document_endings.mark_gone(task.ctx, list(self._arrived.items()), document=task.name)
             if self._published:
                 key = task.ctx.node_key
@@ -354,6 +359,8 @@ class DocumentUpdate:
                 await task.ctx.database.read(self._drop_unwritten_versions)
             if not task.request.restore_forgotten:
                 await task.decisions.save_learned(task.ctx)
+        task.stored += len(self._returns)
+        task.duplicates += self._returned_again
         if not (self._known.by_id or self._rewritten or self._shared):
             return
         if self._rewritten or self._changed:

@@ -263,7 +263,8 @@ class EntryJudge:
         if earlier.dismissal and part.is_record and _is_same_row(part, to_part(earlier.entry)):
             return Verdict(new, earlier.dismissal, dismissed=fact)
         is_in_place = _is_in_place(new, earlier.entry)
-        if fact.id in self._decisions.reread and earlier.decision in {"corrected", "dismissed"}:
+        is_corrected = earlier.decision == "corrected" and statements.is_live(fact, self._now)
+        if fact.id in self._decisions.reread and (is_corrected or earlier.dismissal):
             body = statement.last_read
             is_in_place = True
         action = rule.decide(statement, body, has_moved=not (earlier.edits and is_in_place))

@@ -169,13 +169,14 @@ class ImportTask:
         was_row = verdict.earlier is not None and verdict.earlier.thread is None and new.thread is not None
         # A turn with a new number may be paired with the one that had that number.
         has_moved = item.previous is not None and item.previous.seq != item.seq and item.previous.thread == item.thread
-        # Reading more of a row's columns is no change of the file, so it must not overrule a correction.
-        overrules = rule.OVERRULED in verdict.notices
-        is_open = was_row or has_moved or overrules or not (verdict.reason or verdict.earlier or verdict.revisions)
+        # Reading cells that were only in `meta` is no change of the file, so it must not overrule a correction.
+        stored_meta = (verdict.earlier.meta if verdict.earlier else None) or {}
+        is_reread = rule.OVERRULED in verdict.notices and (item.meta or {}).items() <= stored_meta.items()
+        is_open = was_row or has_moved or is_reread or not (verdict.reason or verdict.earlier or verdict.revisions)
         for former in self._read_as_before(item, new) if is_open else ():
             before = judge.judge(former)
             # A corrected fact stands for only one of the rows that had its text.
-            if before.reason and not (before.kept and item.distinction and not overrules) and not judge.is_stored(new):
+            if before.reason and not (before.kept and item.distinction and not is_reread) and not judge.is_stored(new):
                 verdict = before
                 break
         if verdict.reason:

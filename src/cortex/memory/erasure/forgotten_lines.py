@@ -300,6 +300,8 @@ class ForgottenLines:
         self._facts: dict[bytes, set[str]] = defaultdict(set)
         self._projects: dict[str, set[str] | None] = {}
         self._shared: dict[str, set[str]] = {}
+        # The private facts whose shared facts are known not to be dismissed. A client does not know.
+        self._still_shared: set[str] = set()
         # Unsaved hashes that `_learn_lines` added, each with its fact and the hash of the whole entry.
         self.learned: list[tuple[bytes, str, bytes]] = []
         self._by_project: dict[tuple[bytes, str], set[str]] = {}
@@ -325,6 +327,9 @@ class ForgottenLines:
             shared_id = histories.find_shared_id(tx, fact_id)
             if shared_id and not (other and query_value(other, _OWNER, (shared_id,))):
                 self._shared[fact_id] = names.get(project, set())
+                latest = histories.list_versions(other, shared_id)[-1:] if other else []
+                if other and latest and not is_dismissed(lookup.get_current(other, latest[0]), self._now):
+                    self._still_shared.add(fact_id)
             elif is_dropped:
                 self._projects[fact_id] = None
             elif project is not None:
@@ -406,11 +411,20 @@ class ForgottenLines:
         return bool(self._find(hash_words(self._secret, b"opening", words[:PHRASE_WORDS_MIN]), project))
 
     def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
-        """Return the private id of an entry that was shared, and whether the entry's text is still the same."""
+        """Return the private id of an entry that was shared, and whether the entry's text is still the same.
+
+        Unless the shared fact is known to be current, only a new line counts as another text.
+        """
         if not self._shared:
             return None
         part = FilePart.from_revision(new)
         same_text = file_parts.compute_hashes(self._secret, part)
+        phrases = list_phrases(part)
+        owners = [self._facts.get(hash_words(self._secret, b"line", words), set()) for words in phrases]
+        if any(map(text_lines.is_distinctive, phrases)):
+            with_all_lines = set.intersection(*owners) - self._still_shared
+            if ids := [one for one in with_all_lines if new.project in self._shared.get(one, ())]:
+                return max(ids), True
         for keyed_hash in (*same_text, *(hash_words(self._secret, b"entry", [name]) for name in _name_entry(part))):
             if ids := [one for one in self._facts.get(keyed_hash, ()) if new.project in self._shared.get(one, ())]:
                 return max(ids), keyed_hash in same_text
