@@ -51,6 +51,8 @@ def build_texts(place, hour):
     hours = {decision: hour if decision in {"merged", "trimmed"} else 8 for decision in DECISIONS}
     return {
         decision: f"The {decision} {place} door is red. The {decision} {place} shop opens at {hours[decision]}."
+        # Rows without ids are recognized by their words, so each needs some of its own.
+        f" Ask {decision[::-1]} or {decision[1:]} in the {place} hall."
         for decision in DECISIONS
     }
 

@@ -311,3 +311,39 @@ def test_two_imports_may_bring_back_the_same_entry(memory: Any, monkeypatch: pyt
     monkeypatch.setattr(DocumentUpdate, "finish", finish_second)
 
     assert import_text(memory, "a.md", BILLING + OFFICE) == before
+
+
+def test_a_section_keeps_its_correction_and_tags_when_it_moves_there_and_back(memory: Any) -> None:
+    taxes = "\n## Taxes\n\nTaxes are filed every quarter.\n"
+    others = {"a.md": BILLING, "b.md": "## Logs\n\nLogs are kept for a week.\n\n"}
+
+    def move_to(target: str) -> None:
+        for name, text in others.items():
+            Path(name).write_text(text + (OFFICE + taxes) * (name == target), "utf-8")
+        for name in sorted(others, key=lambda name: name != target):  # the new place is read first
+            memory.import_files([name], end_missing=True)
+
+    move_to("a.md")
+    memory.revise(find_id(memory, "office"), content="Office: The office opens at nine.")
+    memory.revise(find_id(memory, "Taxes"), tags=["mine"])
+
+    for target in ("b.md", "a.md", "b.md"):
+        move_to(target)
+        assert "nine" in memory.show(find_id(memory, "office")).content
+        assert memory.show(find_id(memory, "Taxes")).tags == ["mine"]
+
+
+def test_a_retracted_row_stays_out_when_a_column_is_dropped(memory: Any) -> None:
+    import_text(memory, "a.csv", "name,capital,currency,tld\nAlbania,Tirana,Lek,.al\nAustria,Vienna,Euro,.at\n")
+    memory.retract(find_id(memory, "Tirana"))
+
+    texts = import_text(memory, "a.csv", "name,capital,currency\nAlbania,Tirana,Lek\nAustria,Vienna,Euro\n")
+
+    assert "Tirana" not in str(texts)
+
+
+def test_wrapping_a_line_keeps_a_correction(memory: Any) -> None:
+    import_text(memory, "a.md", OFFICE)
+    memory.revise(find_id(memory, "office"), content="The office opens at nine")
+
+    assert import_text(memory, "a.md", OFFICE.replace("opens at", "opens\nat")) == ["The office opens at nine"]

@@ -283,6 +283,7 @@ def test_reverted_deletion_restores_the_id_and_the_votes(ana: Teammate) -> None:
 
     assert [fact["id"] for fact in ana.list_facts()] == [fact_id]
     assert ana.ask("show", fact_id)["votes"] == before
+    assert ana.ask("votes", fact_id)["earlier"] == 0
 
 
 def test_rename_with_an_edit_keeps_decisions(ana: Teammate) -> None:

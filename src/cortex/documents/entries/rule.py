@@ -37,7 +37,8 @@ def decide(statement: Statement, entry: str, *, has_moved: bool = False) -> Acti
     """Decide about an entry's text. It `has_moved` if its place, type or date has changed."""
     if statement.decision == "dismissed":
         return "replace" if _has_new_lines(entry, statement) else "hold"
-    if entry == statement.last_read:
+    is_rewrapped = statement.decision == "corrected" and entry.split() == statement.last_read.split()
+    if entry == statement.last_read or is_rewrapped:
         return "follow" if has_moved or statement.has_lapsed else "keep"
     if statement.decision == "restated":
         return "add"

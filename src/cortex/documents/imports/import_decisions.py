@@ -225,11 +225,13 @@ class EntryJudge:
         if statements.is_loose(self._tx, same) and same.fact.id not in self._decisions.claimed:
             self._decisions.claimed.add(same.fact.id)
             return self._continue(new, same)
-        if same.has_lapsed or statements.get_statement(same.entry) == statements.get_statement(same.fact):
+        if same.has_lapsed or not same.edits:
             return Verdict(new)
-        # The entry is a copy of one that was corrected. Each file has a fact for its section, but they share a row's.
+        # The entry is a copy of one that was revised. Each file has a fact for its section, but they share a row's.
         if to_part(new).is_section and new.key != same.entry.key:
             return self._continue(new, same)._replace(earlier=None, lapsed=None)
+        if statements.get_statement(same.entry) == statements.get_statement(same.fact):
+            return Verdict(new)
         return _skip_revised(new, same)
 
     def _find_same(self, new: RevisionContent) -> StoredStatement | None:
@@ -241,7 +243,8 @@ class EntryJudge:
                 continue
             if statement.decision == "dismissed" or _has_same_identity(new, statement.entry):
                 found.append(statement)
-        return max(found, key=lambda one: (one.entry.key == new.key, one.entry.recorded_at), default=None)
+        latest = [one for one in found if not histories.list_later(self._tx, one.fact.id)]
+        return max(latest or found, key=lambda one: (one.entry.key == new.key, one.entry.recorded_at), default=None)
 
     def _follow_undos(self, fact_id: str) -> StoredStatement | None:
         statement = statements.read_statement(self._tx, fact_id, self._now)
@@ -354,7 +357,8 @@ def _skip_revised(new: RevisionContent, statement: StoredStatement) -> Verdict:
 def _is_same_row(new: FilePart, old: FilePart) -> bool:
     """Check whether a row differs only in its status or its columns."""
     has_all_values = record_values.collect_values(old.content) <= record_values.collect_cells(new.content)
-    return has_all_values or new.identify_record() == old.identify_record()
+    has_no_new_value = record_values.collect_values(new.content) <= record_values.collect_cells(old.content)
+    return has_all_values or has_no_new_value or new.identify_record() == old.identify_record()
 
 
 def _has_same_identity(new: RevisionContent, entry: Fact) -> bool:

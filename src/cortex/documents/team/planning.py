@@ -178,7 +178,10 @@ class TeamPlan:
             return
         elif linked.fact.retired_at is None:
             if known.has_lapsed or known.decision == "dismissed":
-                edits |= {"valid_from": self.now, "valid_until": file.valid_until, "key": file.key}
+                edits |= {"valid_until": file.valid_until, "key": file.key}
+                # A file that is back unchanged keeps its date, so its revision is the very one that has the votes.
+                if action != "follow" or self._find_latest_start(file.key, linked.fact.id) >= linked.fact.valid_from:
+                    edits["valid_from"] = self.now
             if action != "follow":
                 edits |= {"content": file.content, "meta": versions.build_next_meta(self._tx, linked.fact, action)}
             self._apply_edits(statement, linked, edits)
@@ -217,9 +220,13 @@ class TeamPlan:
 
     def _choose_start(self, statement: FileGroup, key: str | None, fact_id: str) -> str:
         """Return git's date, unless a former value of the key starts later. The value that starts last holds a key."""
+        latest = self._find_latest_start(key, fact_id)
+        return max(self._find_date(statement), times.add_seconds(latest, seconds=1e-6) if latest else "")
+
+    def _find_latest_start(self, key: str | None, fact_id: str) -> str:
+        """Return when the last other value of a key began, or an empty string."""
         bindings = {"project": self._project, "key": key, "id": fact_id, "now": self.now}
-        latest = key and query_value(self._tx, _LATEST_START, bindings)
-        return max(self._find_date(statement), times.add_seconds(str(latest), seconds=1e-6) if latest else "")
+        return str(query_value(self._tx, _LATEST_START, bindings) or "") if key else ""
 
     def _merge_edits(self, fact: Fact, file: TeamFile, edits: dict[str, Any]) -> dict[str, Any]:
         if "tags" in edits:
@@ -297,7 +304,7 @@ class TeamPlan:
 
 def _needs_origin(linked: LinkedFact, origin: TextOrigin, edits: dict[str, Any]) -> bool:
     """Check whether a fact takes its date and author from git now. A text that was written here keeps its own."""
-    if "content" in edits or linked.has_lapsed:
+    if "content" in edits or (linked.has_lapsed and "valid_from" in edits):
         return True
     if linked.state is None or linked.standing != "current" or not linked.is_from_git:
         return False

@@ -79,10 +79,12 @@ def name_difference(tx: Tx, fact: Fact) -> str | None:
 
 
 def find_file(history: list[Fact]) -> tuple[str, Fact] | None:
-    """Return a team fact's path, which is empty before an import, and the revision with its text. None if deleted."""
+    """Return a team fact's path, which is empty if it is unknown, and the revision with its text. None if deleted."""
     state = next(filter(None, (_get_state(one.meta) for one in reversed(history))), {})
     as_read = next((one for one in history if state and _has_text(state, one.content)), history[-1])
-    return None if state.get("deleted") else (str(state.get("path", "")), as_read)
+    path = str(state.get("path", ""))
+    is_withheld = path == name_entry(str(state.get("file")))  # the real name may repeat forgotten words
+    return None if state.get("deleted") else ("" if is_withheld else path, as_read)
 
 
 def _get_state(meta: dict[str, Any] | None) -> dict[str, Any]:

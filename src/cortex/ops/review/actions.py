@@ -15,7 +15,7 @@ TITLES: dict[ReviewKind, str] = {
     "disputed": "Disputed facts",
     "update": "Possibly related",
     "stale": "Facts whose code changed",
-    "changed": "Changed by an agent",
+    "changed": "Changed by an agent or a file",
     "unconfirmed": "Proposals, rules and lessons to confirm",
     "duplicates": "Duplicates",
     "junk": "Junk and old tasks",
