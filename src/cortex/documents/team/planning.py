@@ -171,6 +171,8 @@ class TeamPlan:
             return
         known = matching.describe_statement(self._tx, linked, self.now)
         action = rule.decide(known, file.content)
+        if action == "keep" and known.decision == "corrected" and len(edits) > 1:  # not only its wrapping has changed
+            action = "overrule"
         if action == "add":
             self._end(linked)
             self._add(statement)

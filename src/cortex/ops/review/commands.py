@@ -13,6 +13,7 @@ from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.memory.review import decisions, undo_log
 from cortex.memory.review.undo_log import ReviewStep
+from cortex.memory.sessions.captured import ORIGIN_KEY
 from cortex.memory.updates.reading import REPLACED_SCORE
 from cortex.ops.facts import replacing
 from cortex.ops.facts.copying import copy_revision
@@ -61,8 +62,9 @@ class RevisionRepeated(Command[Fact], frozen=True, kw_only=True, tag="revision_r
     def apply(self, tx: Tx, log: LogAppender) -> Fact:
         history = lookup.read_history(tx, lookup.resolve(tx, self.fact_id, EVERYWHERE))
         earlier = history[self.number - 1]
-        if state := (history[-1].meta or {}).get(TEAM_META_KEY):  # the team's file is not reverted with the fact
-            earlier = structs.replace(earlier, meta={**(earlier.meta or {}), TEAM_META_KEY: state})
+        for name in (TEAM_META_KEY, ORIGIN_KEY):  # a team's file or a client's note is not reverted with its fact
+            if state := (history[-1].meta or {}).get(name):
+                earlier = structs.replace(earlier, meta={**(earlier.meta or {}), name: state})
         facts.revise(tx, log, copy_revision(earlier, replacing.read_salt(tx, earlier)), self.if_revision)
         # The replacement scored this link as certain. Reset that score.
         tx.execute(f"UPDATE fact_link SET score = 0 WHERE earlier = ? AND score >= {REPLACED_SCORE}", (self.fact_id,))
