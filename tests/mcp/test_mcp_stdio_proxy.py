@@ -15,6 +15,7 @@ import pytest
 
 import forked
 from client import Client, connect_client, environment
+from cortex.bench.cluster.local_node import wait_for
 from cortex.server import node_file
 from nodes import Node, run_server
 
@@ -114,9 +115,15 @@ def test_private_facts_are_found_if_their_file_appears_later(tmp_path: Path) -> 
 @contextmanager
 def restart_node(node: Node, port: str) -> Iterator[None]:
     """Another process for a node that was killed."""
+
+    def is_listening() -> bool:
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", int(port))) == 0
+
     own = {**os.environ, "HOME": str(node.db.parent), "CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KIND": "none"}
     with forked.Popen([sys.executable, "-m", "cortex", "serve", "--port", port], env=own) as process:
         try:
+            wait_for("the restarted server", is_listening)
             yield
         finally:
             process.kill()
