@@ -159,12 +159,7 @@ class TeamPlan:
         if linked.standing == "twin":
             return
         file = statement.files[0]
-        seen = [*linked.local_sums, *([linked.state.sums] if linked.state else [])]
-        edits = {
-            name: getattr(file, name)
-            for number, name in enumerate(FILE_FIELDS)
-            if statement.sums[number] not in {sums[number] for sums in seen}
-        }
+        edits = _find_edits(statement, linked)
         if "content" not in edits and not linked.has_lapsed:
             if linked.fact.retired_at is None:
                 self._apply_edits(statement, linked, edits)
@@ -180,10 +175,7 @@ class TeamPlan:
             return
         elif linked.fact.retired_at is None:
             if known.has_lapsed or known.decision == "dismissed":
-                edits |= {"valid_until": file.valid_until, "key": file.key}
-                # A file that is back unchanged keeps its date, so its revision is the very one that has the votes.
-                if action != "follow" or self._find_latest_start(file.key, linked.fact.id) >= linked.fact.valid_from:
-                    edits["valid_from"] = self.now
+                edits |= self._reopen(file, linked.fact, is_unchanged=action == "follow")
             if action != "follow":
                 edits |= {"content": file.content, "meta": versions.build_next_meta(self._tx, linked.fact, action)}
             self._apply_edits(statement, linked, edits)
@@ -191,6 +183,14 @@ class TeamPlan:
             self.continued.append((linked.fact.id, new_id))
         if action == "overrule" or known.decision == "dismissed":
             self.notes.append(f"{file.path} {rule.OVERRULED if action == 'overrule' else rule.RETURNED}")
+
+    def _reopen(self, file: TeamFile, fact: Fact, *, is_unchanged: bool) -> dict[str, Any]:
+        """Return the edits that make an ended fact current again."""
+        edits = {"valid_until": file.valid_until, "key": file.key}
+        # A file that is back unchanged keeps its date, so its revision is the very one that has the votes.
+        if not is_unchanged or self._find_latest_start(file.key, fact.id) >= fact.valid_from:
+            edits["valid_from"] = self.now
+        return edits
 
     def _apply_edits(self, statement: FileGroup, linked: LinkedFact, edits: dict[str, Any]) -> None:
         first = statement.files[0]
@@ -302,6 +302,16 @@ class TeamPlan:
             return None
         self._holders[file.key] = fact_id
         return file.key
+
+
+def _find_edits(statement: FileGroup, linked: LinkedFact) -> dict[str, Any]:
+    """Return the file's fields that differ from those last read, and from the fact's revisions since."""
+    seen = [*linked.local_sums, *([linked.state.sums] if linked.state else [])]
+    return {
+        name: getattr(statement.files[0], name)
+        for number, name in enumerate(FILE_FIELDS)
+        if statement.sums[number] not in {sums[number] for sums in seen}
+    }
 
 
 def _needs_origin(linked: LinkedFact, origin: TextOrigin, edits: dict[str, Any]) -> bool:
