@@ -227,11 +227,12 @@ def test_an_allowed_secret_in_a_messages_meta_does_not_block_its_user(chat):
 
 
 def test_a_function_that_hangs_is_given_up(chat):
-    async def hang(_):
-        await asyncio.Event().wait()
+    class Hanging:  # a coroutine would warn if the time ran out before it was awaited
+        def __await__(self):
+            return asyncio.Event().wait().__await__()
 
     chat.say("ana", "kite")
-    chat.reply = hang
+    chat.reply = lambda _: Hanging()
 
     chat.learn(learn_timeout_seconds=0.01)
 

@@ -114,13 +114,14 @@ def delete_entry(world: World, statement: Statement) -> None:
     _save_source(world.sources[statement.origin])
 
 
-def _read_ids(world: World) -> dict[Markers, str]:
-    return {markers: fact.id for markers, fact in list_facts(world.memory).items()}
+def _read_ids(world: World) -> dict[tuple[Markers, str | None], str]:
+    """Map each text and key to its fact. A document that gets another name, as it does with a remote, has moved."""
+    return {(markers, fact.key): fact.id for markers, fact in list_facts(world.memory).items()}
 
 
-def _require_same_ids(world: World, before: dict[Markers, str]) -> None:
+def _require_same_ids(world: World, before: dict[tuple[Markers, str | None], str]) -> None:
     after = _read_ids(world)
-    require_none("NEW ID", (markers for markers in before.keys() & after.keys() if before[markers] != after[markers]))
+    require_none("NEW ID", (entry for entry in before.keys() & after.keys() if before[entry] != after[entry]))
 
 
 @action(select_statements(lambda each: each.in_file), weight=2)
