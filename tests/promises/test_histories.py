@@ -17,7 +17,7 @@ from cortex.integrations.hooks import save_queue
 from cortex.memory.versions import histories
 from cortex.ops.erasure import places, scrub, stores
 from cortex.ops.sync import follow_ups, forgotten_imports
-from cortex.requests import ForgetFact, ImportFiles, ListFacts
+from cortex.requests import ForgetFact, ImportFiles, ListFacts, ReviseFact
 from cortex.settings import state_files
 
 ILL = "Orlovic is ill."
@@ -648,6 +648,28 @@ def test_forget_erases_an_entry_that_two_devices_imported(
         other.join(hub).sync()
     if is_received:
         memory.sync_hub()
+
+    memory.forget(fact.id)
+    memory.sync_hub()
+
+    assert hub.column("SELECT content FROM revision WHERE content LIKE '%Orlovic%'") == []
+    assert find_traces(world) == []
+
+
+@pytest.mark.parametrize(("name", "start"), [("a.txt", ""), ("rows.csv", "text\n")])
+def test_forget_erases_the_copy_that_another_device_corrected(
+    world: World, memory: Any, hub: Site, name: str, start: str
+) -> None:
+    Path(name).write_text(f"{start}{opens_at(8)}\n", "utf-8")
+    memory.import_files([name], name=name, project="work")
+    [fact] = memory.list_facts(project="work")
+    with closing(Site(world.root / "other")) as other:
+        other.call(ImportFiles(paths=[name], name=name, project="work"))
+        [copy] = other.call(ListFacts(project="work")).facts
+        other.call(ReviseFact(id=copy.id, content=opens_at(9)))
+        other.join(hub).sync()
+    memory.set_hub(hub.url, key=hub.make_key(name="laptop", scopes=["admin"]))
+    memory.sync_hub()
 
     memory.forget(fact.id)
     memory.sync_hub()

@@ -8,7 +8,7 @@ CREATE TABLE entry (
     hash        INTEGER NOT NULL,
     PRIMARY KEY (fact_id, revision_id, document)
 ) STRICT, WITHOUT ROWID;
-CREATE INDEX entry_document ON entry (project_id, document);
+CREATE INDEX entry_document ON entry (project_id, document, hash);
 
 -- A section names its document in both its key and its source, up to the last `#`. Other entries list theirs in `meta`.
 CREATE VIEW named_entry AS

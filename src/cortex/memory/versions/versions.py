@@ -22,10 +22,11 @@ _SAME_KEY = (
 )
 # Without a key, only the text and the date show that another device has imported the same entry.
 _SAME_TEXT = (
-    f"SELECT r.fact_id, r.log = o.log, {file_parts.COLUMNS} FROM revision AS o CROSS JOIN revision AS r"
-    f" ON r.id IN (SELECT id FROM revision WHERE {facts.FINGERPRINTED} AND fingerprint = o.fingerprint)"
-    " WHERE o.fact_id = ? AND o.number = 1 AND r.fact_id <> o.fact_id AND r.content = o.content"
-    " AND o.valid_from IN (o.recorded_at, r.valid_from)"
+    f"SELECT DISTINCT r.fact_id, r.log = o.log, {file_parts.COLUMNS} FROM revision AS o"
+    " CROSS JOIN entry AS own ON own.fact_id = o.fact_id AND own.revision_id = o.id"
+    " CROSS JOIN entry AS e ON e.project_id = own.project_id AND e.document = own.document AND e.hash = own.hash"
+    " CROSS JOIN revision AS r ON r.id = e.revision_id WHERE o.fact_id = ? AND o.number = 1"
+    " AND r.fact_id <> o.fact_id AND r.content = o.content AND o.valid_from IN (o.recorded_at, r.valid_from)"
 )
 _SAME_START = (
     "SELECT o.fact_id FROM revision AS r JOIN revision AS o USING (project_id, key, valid_from)"
