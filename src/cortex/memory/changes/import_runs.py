@@ -54,7 +54,7 @@ def advance(tx: Tx, log: LogAppender, run: ImportRun, new: tuple[RevisionContent
     """
     last_row = query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
     duplicates = restored_facts.store_all(tx, log, new)
-    if new:
+    if new and run.name:
         tx.execute(_ADD_UNNAMED, (run.name, projects.find_or_create(tx, run.project), last_row))
     stored = len(restored_facts.list_counted(new)) - duplicates
     moved = structs.replace(run, stored=run.stored + stored, duplicates=run.duplicates + duplicates)
