@@ -1,1 +1,1 @@
-"""Which entry of a file is which fact, and what a change of the entry does to that fact."""
+"""Matching of the entries of a file with their facts, and the rule for changed entries."""

@@ -1,4 +1,4 @@
-"""What a statement's next version inherits: its history, a person's marks, and an open question of the review."""
+"""Passes a statement's history, marks and open review question on to its next version."""
 
 from typing import Any
 
