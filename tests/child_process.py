@@ -14,7 +14,7 @@ class Child:
     def __init__(self, run: Callable[..., object], *arguments: Any) -> None:
         context = multiprocessing.get_context("forkserver")
         context.set_forkserver_preload(
-            ["cortex.app", "cortex.cli.main", "cortex.dispatch.catalog", "cortex.retrieval.embed.stub"]
+            ["cortex.app", "cortex.cli.main", "cortex.dispatch.catalog", "cortex.memory.embed.stub"]
         )
         reader, writer = context.Pipe(duplex=False)
         self._arguments = arguments  # keep a reference, or a barrier among them would be destroyed

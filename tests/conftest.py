@@ -16,7 +16,7 @@ from hypothesis import settings
 import forked
 from cortex import verify
 from cortex.base.system.agent_shell import CLIENT_BY_VARIABLE
-from cortex.votes import events
+from cortex.trust.votes import events
 from database_template import database_template, use_database_template  # noqa: F401 - fixtures
 from memory_harness import Clock, Memory
 from nodes import Node, run_server

@@ -4,11 +4,11 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.search.embed import Embedded, EmbedFacts
-from cortex.ops.search.search import SearchFacts, SearchResult
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index.vector_segments import quantise
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index.vector_segments import quantise
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.memory.ops.search.embed import Embedded, EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts, SearchResult
 from memory_harness import Memory
 
 WAIT_SECONDS = 60

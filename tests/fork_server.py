@@ -34,7 +34,7 @@ PRELOADED_LIBRARIES = ("anyio._backends._asyncio", "uvicorn.lifespan.on", "uvloo
 LATE_MODULES = (
     # These derive constants from `limits.HOOK_SECONDS`, which `hook_timeouts.py` changes.
     "cortex.code.hooks.anchored_facts",
-    "cortex.integrations.hooks.command",
+    "cortex.hooks.command",
     # These are large and rarely used. onnxruntime also reads the environment when it is imported.
     "cortex.bench",
     "cortex.integrations.frameworks",

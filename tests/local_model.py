@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from cortex import settings
-from cortex.retrieval.embed import model_files
+from cortex.memory.embed import model_files
 from suites import describe_missing, needs
 
 MODELS = settings.load().embedder_folder

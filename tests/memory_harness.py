@@ -20,10 +20,10 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.client.opening import open_routed_app
 from cortex.db.connect import create_file
 from cortex.db.database import Database
+from cortex.memory.embed.embedder import Embedder
 from cortex.memory.model import StoredFact
-from cortex.ops.facts.write import StoreFact
+from cortex.memory.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
-from cortex.retrieval.embed.embedder import Embedder
 
 START = "2026-03-02T09:00:00.000000Z"
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import cortex
 import forked
-from cortex.ops.node.database_file import InitNode
+from cortex.admin.database_file import InitNode
 
 
 @dataclass(frozen=True)

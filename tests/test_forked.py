@@ -83,7 +83,7 @@ def test_forks_have_cortex_loaded_and_draw_their_own_random_values() -> None:
 
 
 def test_a_longer_hook_timeout_reaches_the_constants_derived_from_it() -> None:
-    code = f"{PATIENT_HOOKS}; from cortex.integrations.hooks import command; print(command.CODE_SECONDS)"
+    code = f"{PATIENT_HOOKS}; from cortex.hooks import command; print(command.CODE_SECONDS)"
 
     assert float(forked.check_output(build_command(code))) == 15
 

@@ -30,7 +30,7 @@ import httpx2
 from cortex import settings
 from cortex.bench.corpus import generate_facts, generate_frequent_queries
 from cortex.bench.mcp_client import HANDSHAKE
-from cortex.retrieval.embed import model_files
+from cortex.memory.embed import model_files
 
 ROOT = Path(__file__).resolve().parents[2]
 PROBE = Path(__file__).with_name("compare_probe.py")

@@ -19,11 +19,11 @@ import numpy as np
 
 from cortex import settings
 from cortex.bench.notes.history import NoteHistory, read_history
+from cortex.memory.embed import model_files
+from cortex.memory.embed.local import LocalEmbedder
 from cortex.memory.updates import guessing, wording
 from cortex.memory.updates.by_meaning import NEIGHBOURS_MAX
 from cortex.memory.updates.wording import Wording
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.embed.local import LocalEmbedder
 
 EXAMPLES = Path(__file__).with_name("update_examples")
 TARGET = Path(guessing.__file__).with_name("weights.py")

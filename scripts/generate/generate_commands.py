@@ -26,6 +26,11 @@ ABOUT_COMMANDS = "The module that declares the operation of each command."
 ABOUT_TOOLS = "For each tool in the order of the list, its preset and the module that declares its operation."
 ABOUT_CODE = "Code memory's rows of `cli/command_table.py` and `mcp/tool_table.py`."
 
+DECLARING_PACKAGES = tuple(
+    f"cortex.{name}."
+    for name in ("admin", "code.ops", "documents", "memory.ops", "sessions.ops", "sync.ops", "trust.ops")
+)
+
 
 def main() -> int:
     code = CODE_OPERATIONS.require("generate the tables")
@@ -54,9 +59,7 @@ def find_modules() -> dict[str, str]:
     load_operations()
     modules: dict[str, str] = {}
     # Python moves a module to the end of `sys.modules` once it has run, so a declaring module precedes its importers.
-    for module in [
-        name for name in sys.modules if name.startswith(("cortex.ops.", "cortex.documents.", "cortex.code.ops."))
-    ]:
+    for module in [name for name in sys.modules if name.startswith(DECLARING_PACKAGES)]:
         for operation in load_module_operations(module):
             modules.setdefault(operation.name, module)
     return modules

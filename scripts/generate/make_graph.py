@@ -1,7 +1,7 @@
-"""Write the ONNX graphs of the local models from the layout in `cortex.retrieval.embed.quantize`.
+"""Write the ONNX graphs of the local models from the layout in `cortex.memory.embed.quantize`.
 
 This script needs the `onnx` package. Cortex does not, because the graphs are committed. After running it, copy the
-printed sizes and SHA-256 digests into `cortex.retrieval.embed.model_files`.
+printed sizes and SHA-256 digests into `cortex.memory.embed.model_files`.
 
 Each graph is a BERT encoder for one text at a time, so it needs neither padding nor a mask. It is loaded with the
 optimizer off, because the optimizer would fuse each addition and normalisation into an operator that is several times
@@ -18,9 +18,9 @@ from pathlib import Path
 
 from onnx import ModelProto, NodeProto, TensorProto, helper
 
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.embed.model_files import LocalModel
-from cortex.retrieval.embed.quantize import HEADS, WIDTH, Tensor, compute_layout
+from cortex.memory.embed import model_files
+from cortex.memory.embed.model_files import LocalModel
+from cortex.memory.embed.quantize import HEADS, WIDTH, Tensor, compute_layout
 
 _MICROSOFT = "com.microsoft"
 _OPSET = 17
@@ -137,7 +137,7 @@ def build_model(model: LocalModel) -> ModelProto:
 
 def main() -> int:
     for model in model_files.MODELS.values():
-        target = Path(__file__).parents[2] / "src" / "cortex" / "retrieval" / "embed" / model.graph.name
+        target = Path(__file__).parents[2] / "src" / "cortex" / "memory" / "embed" / model.graph.name
         content = build_model(model).SerializeToString(deterministic=True)
         target.write_bytes(content)
         print(f"{target}: {len(content)} bytes, SHA-256 {hashlib.sha256(content).hexdigest()}")

@@ -15,9 +15,9 @@ def store_facts(numbers: range) -> None:
     import asyncio
 
     from cortex.app import open_app
-    from cortex.ops.facts.write import NewFact, StoreFacts
-    from cortex.ops.search.embed import EmbedFacts
-    from cortex.retrieval.embed.stub import WordEmbedder
+    from cortex.memory.embed.stub import WordEmbedder
+    from cortex.memory.ops.facts.write import NewFact, StoreFacts
+    from cortex.memory.ops.search.embed import EmbedFacts
 
     with closing(open_app(settings.load(), face="cli", embedder=WordEmbedder(384))) as app:
         for start in range(0, len(numbers), 1000):

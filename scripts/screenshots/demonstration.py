@@ -8,17 +8,17 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+from cortex.admin.database_file import InitNode
 from cortex.app import App
 from cortex.base import times
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.graph import RelateEntities
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
-from cortex.ops.ledger.ledger import MakeCheckpoint
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.node.database_file import InitNode
-from cortex.ops.votes.ballots import CastVote
+from cortex.memory.ops.facts.graph import RelateEntities
+from cortex.memory.ops.facts.write import RetractFact, ReviseFact, StoreFact
 from cortex.server.authentication import Authenticator
+from cortex.trust.ops.admission.project_policy import SetProject
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint
+from cortex.trust.ops.people.api_keys import CreateKey
+from cortex.trust.ops.votes.ballots import CastVote
 
 STORY = json.loads((Path(__file__).parent / "demonstration.json").read_text())
 PROJECT = "harbor/api"

@@ -156,7 +156,7 @@ def _run_hook(words: list[str]) -> NoReturn:
     import msgspec  # noqa: F401
 
     del sys.modules["typing_extensions"]
-    from cortex.integrations.hooks.command import run
+    from cortex.hooks.command import run
 
     run(words)
 

@@ -30,13 +30,13 @@ from cortex.memory.state_records import IS_PRIVATE
 from cortex.ops.context import Caller, ConnectedRouter, Context, PrivateHandle
 from cortex.ops.journal import ClusterOrder, LocalJournal
 from cortex.ops.operation import Request
-from cortex.ops.sync_handle import Syncing
 from cortex.settings import Settings, get_default_project
-from cortex.votes.keys.keyring import Keyring
+from cortex.sync.sync_handle import Syncing
+from cortex.trust.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
-    from cortex.ops.cluster.membership import MembershipCommands
-    from cortex.retrieval.embed.embedder import Embedder
+    from cortex.memory.embed.embedder import Embedder
+    from cortex.sync.ops.cluster.membership import MembershipCommands
 
 
 # Without a handler, Python would print log records to standard error, mixed with the command's own messages.
@@ -246,7 +246,7 @@ def create_app(
         private=PrivateHandle(settings, lambda: _open_private_file(settings, caller, semantic_index, answers)),
     )
     if caller.face == "node" and not settings.is_private_file:
-        from cortex.memory.activity.sent import SentRecorder  # only a server needs it
+        from cortex.sessions.activity.sent import SentRecorder  # only a server needs it
 
         recorder = SentRecorder(settings, database)
         context.ending.append(recorder.close)
@@ -264,9 +264,9 @@ def create_app(
 
 
 def _start_background_work(context: Context) -> None:
-    from cortex.ops.erasure.sweeper import Sweeper  # short-lived commands never import it
-    from cortex.ops.subscriptions.refresher import SubscriptionRefresher  # short-lived commands never import it
-    from cortex.ops.verification.schedule import VerificationScheduler  # short-lived commands never import it
+    from cortex.memory.ops.erasure.sweeper import Sweeper  # short-lived commands never import it
+    from cortex.sync.ops.subscriptions.refresher import SubscriptionRefresher  # short-lived commands never import it
+    from cortex.trust.ops.verification.schedule import VerificationScheduler  # short-lived commands never import it
 
     watch = VerificationScheduler(context)
     watch.start()
@@ -282,7 +282,7 @@ def _start_background_work(context: Context) -> None:
 
 
 def _open_device_loop(context: Context) -> Syncing:
-    from cortex.cluster.sync.device import DeviceLoop  # a single node never imports it
+    from cortex.sync.rounds.device import DeviceLoop  # a single node never imports it
 
     loop = DeviceLoop(context)
     if not context.caller.alone and context.database.writable:
@@ -291,19 +291,19 @@ def _open_device_loop(context: Context) -> Syncing:
 
 
 def _open_side_loop(context: Context) -> Syncing:
-    from cortex.cluster.membership.side_sync import open_side_loop  # a single node never imports it
+    from cortex.sync.membership.side_sync import open_side_loop  # a single node never imports it
 
     return open_side_loop(context)
 
 
 def _open_relay(database: Database) -> ClusterOrder:
-    from cortex.cluster.consensus.relay import RelayClient  # a single node never imports it
+    from cortex.sync.consensus.relay import RelayClient  # a single node never imports it
 
     return RelayClient(database)
 
 
 def _load_membership() -> MembershipCommands:
-    from cortex.cluster.membership import commands  # a single node never imports it
+    from cortex.sync.membership import commands  # a single node never imports it
 
     return commands
 

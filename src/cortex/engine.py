@@ -14,6 +14,7 @@ from anyio.from_thread import BlockingPortal, start_blocking_portal
 from msgspec import Struct, structs
 
 from cortex import settings
+from cortex.admin.database_file import read_figures
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.system.blocking import has_running_loop
@@ -25,16 +26,15 @@ from cortex.memory.anchors.stored import strip_records
 from cortex.memory.facts import counts
 from cortex.memory.facts.fact_numbers import get_fact_number
 from cortex.memory.model import Fact
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import read_figures
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.operation import Request
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import VerifyVotes
 from cortex.settings.value_types import READERS_SETTING_MAX
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import VerifyVotes
 
 
 class EngineRecord(dict[str, Any]):

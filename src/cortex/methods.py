@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
+from cortex.admin.database_file import BackedUp, Backup, Initialized, InitNode, ReadStatus, Reindex, Reindexed, Status
+from cortex.admin.doctor import Diagnose, Diagnosis
+from cortex.admin.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
+from cortex.admin.health import Health, ReadHealth
 from cortex.base.anchors import AnchorRecord
 from cortex.base.rule_scopes import RuleScope
 from cortex.base.system.blocking import make_blocking
@@ -34,46 +38,80 @@ from cortex.documents.team.model import (
 from cortex.ledger.findings import Verification
 from cortex.memory.graph.entity_graph import EntitySummary
 from cortex.memory.model import ChangedFact, Fact, ForgetReceipt, StoredFact, WrittenFact
+from cortex.memory.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
+from cortex.memory.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
+from cortex.memory.ops.export.export import ExportFacts, ExportReport
+from cortex.memory.ops.facts.audit import AuditFacts, AuditReport
+from cortex.memory.ops.facts.copying import MoveFact, UnretractFact
+from cortex.memory.ops.facts.day_counts import CountDays, DayCounts
+from cortex.memory.ops.facts.dismissals import ListDismissals
+from cortex.memory.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
+from cortex.memory.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
+from cortex.memory.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
+from cortex.memory.ops.facts.pin import PinFact, PinResult, UnpinFact
+from cortex.memory.ops.facts.project_includes import IncludeProject, ProjectInclude
+from cortex.memory.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
+from cortex.memory.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.retract_many import RetractedFacts, RetractFacts
+from cortex.memory.ops.facts.share_request import SharedFacts, SharePrivate
+from cortex.memory.ops.facts.threads import ListMessages, ListThreads, MessagePage, ThreadPage
+from cortex.memory.ops.facts.write import (
+    ForgetFact,
+    NewFact,
+    RetractFact,
+    ReviseFact,
+    StoredFacts,
+    StoreFact,
+    StoreFacts,
+)
+from cortex.memory.ops.facts.write_fates import WriteMark
+from cortex.memory.ops.private.enable import EnablePrivate, PrivateFile
+from cortex.memory.ops.review.model import (
+    DecideReview,
+    ListReview,
+    ProposeReview,
+    ReviewOutcome,
+    ReviewQueue,
+    UndoReview,
+)
+from cortex.memory.ops.search.candidates import ReadCandidates
+from cortex.memory.ops.search.embed import Embedded, EmbedFacts
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.users.listing import ListUsers, UserPage
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.query import Hit
 from cortex.memory.state_records import HubInfo
-from cortex.memory.subscriptions.feed import Feed
 from cortex.memory.versions.dismissals import DismissalList
-from cortex.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
-from cortex.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
-from cortex.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
-from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
-from cortex.ops.cluster.check import CheckCluster, ClusterCheck
-from cortex.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
-from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
-from cortex.ops.cluster.rejoin import RejoinCluster, Rejoined
-from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged, ForgottenFacts
-from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
-from cortex.ops.facts.audit import AuditFacts, AuditReport
-from cortex.ops.facts.copying import MoveFact, UnretractFact
-from cortex.ops.facts.day_counts import CountDays, DayCounts
-from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.graph import EntityPath, FindPath, ListEntities, Neighbourhood, RelateEntities, ShowGraph
-from cortex.ops.facts.items import ItemNamespaces, ItemPage, ListItemNamespaces, SearchItems
-from cortex.ops.facts.learned_messages import FactFromMessage, ListUnreadMessages, StoreLearned, UnreadMessages
-from cortex.ops.facts.pin import PinFact, PinResult, UnpinFact
-from cortex.ops.facts.project_includes import IncludeProject, ProjectInclude
-from cortex.ops.facts.project_policy import ProjectPolicy, SetProject
-from cortex.ops.facts.projects import ListProjects, ProjectSummary, RenamedProject, RenameProject
-from cortex.ops.facts.read import FactHistory, FactView, ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
-from cortex.ops.facts.share_request import SharedFacts, SharePrivate
-from cortex.ops.facts.threads import ListMessages, ListThreads, MessagePage, ThreadPage
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoredFacts, StoreFact, StoreFacts
-from cortex.ops.facts.write_fates import WriteMark
-from cortex.ops.ledger.checkpoints import CheckpointList, ListCheckpoints
-from cortex.ops.ledger.growth import Growth, ProveGrowth
-from cortex.ops.ledger.ledger import (
+from cortex.ops.operation import Request
+from cortex.sessions.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
+from cortex.sync.ops.cluster.check import CheckCluster, ClusterCheck
+from cortex.sync.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
+from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
+from cortex.sync.ops.cluster.rejoin import RejoinCluster, Rejoined
+from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
+from cortex.sync.ops.hub.admit import AdmitEntries, AdmittedEntries
+from cortex.sync.ops.hub.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
+from cortex.sync.ops.hub.hub_status import HubStatus
+from cortex.sync.ops.hub.repair_clock import RepairClock, RepairedClock
+from cortex.sync.ops.hub.verdicts import HubVerdicts, ListHubVerdicts
+from cortex.sync.ops.subscriptions.operations import Subscribe, Subscribed, Unsubscribe, Unsubscribed
+from cortex.sync.ops.subscriptions.publishing import ReadFeed
+from cortex.sync.state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
+from cortex.sync.subscriptions.feed import Feed
+from cortex.trust.ops.admission.project_policy import ProjectPolicy, SetProject
+from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
+from cortex.trust.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
+from cortex.trust.ops.agents.history import AgentHistory, ReadAgentHistory
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
+from cortex.trust.ops.ledger.checkpoints import CheckpointList, ListCheckpoints
+from cortex.trust.ops.ledger.growth import Growth, ProveGrowth
+from cortex.trust.ops.ledger.ledger import (
     AcceptLedger,
     ExportedLedger,
     ExportLedger,
@@ -85,8 +123,8 @@ from cortex.ops.ledger.ledger import (
     ReadLedgerHistory,
     VerifyLedger,
 )
-from cortex.ops.ledger.verify_external import ExternalReport, VerifyExternal
-from cortex.ops.node.api_keys import (
+from cortex.trust.ops.ledger.verify_external import ExternalReport, VerifyExternal
+from cortex.trust.ops.people.api_keys import (
     ApiKey,
     ApiKeys,
     CreateKey,
@@ -97,53 +135,21 @@ from cortex.ops.node.api_keys import (
     RevokeKey,
     UpdateKey,
 )
-from cortex.ops.node.database_file import (
-    BackedUp,
-    Backup,
-    Initialized,
-    InitNode,
-    ReadStatus,
-    Reindex,
-    Reindexed,
-    Status,
-)
-from cortex.ops.node.doctor import Diagnose, Diagnosis
-from cortex.ops.node.edge import EdgeHealth, EdgeMetrics, InvalidateCache, Invalidated, ReadEdgeHealth, ReadEdgeMetrics
-from cortex.ops.node.health import Health, ReadHealth
-from cortex.ops.node.people import AllowPerson, ListPeople, People, Person, RemovedPerson, RemovePerson
-from cortex.ops.node.people_adding import AddedPerson, AddPerson
-from cortex.ops.node.roles import ChangedRole, SetRole
-from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
-from cortex.ops.operation import Request
-from cortex.ops.private.enable import EnablePrivate, PrivateFile
-from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, ReviewOutcome, ReviewQueue, UndoReview
-from cortex.ops.search.candidates import ReadCandidates
-from cortex.ops.search.embed import Embedded, EmbedFacts
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.search.model import ModelStatus, PulledModel, PullModel, ReadModelStatus
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.subscriptions.operations import Subscribe, Subscribed, Unsubscribe, Unsubscribed
-from cortex.ops.subscriptions.publishing import ReadFeed
-from cortex.ops.sync.admit import AdmitEntries, AdmittedEntries
-from cortex.ops.sync.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
-from cortex.ops.sync.hub_status import HubStatus
-from cortex.ops.sync.repair_clock import RepairClock, RepairedClock
-from cortex.ops.sync.verdicts import HubVerdicts, ListHubVerdicts
-from cortex.ops.transfer.export import ExportFacts, ExportReport
-from cortex.ops.users.listing import ListUsers, UserPage
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
-from cortex.ops.votes.check_history import CheckHistory, ReadCheckHistory
-from cortex.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports, VoteExports
-from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
-from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes, VoteLogHead
-from cortex.ops.votes.policies import ClockConfirmed, ConfirmClock, PolicyView, SetPolicy
-from cortex.ops.votes.resolve import Resolution, ResolveFact
-from cortex.ops.votes.resubmit import Resubmitted, ResubmitVotes
-from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust.ops.people.people import AllowPerson, ListPeople, People, Person, RemovedPerson, RemovePerson
+from cortex.trust.ops.people.people_adding import AddedPerson, AddPerson
+from cortex.trust.ops.people.roles import ChangedRole, SetRole
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
+from cortex.trust.ops.votes.check_history import CheckHistory, ReadCheckHistory
+from cortex.trust.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports, VoteExports
+from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
+from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes, VoteLogHead
+from cortex.trust.ops.votes.policies import ClockConfirmed, ConfirmClock, PolicyView, SetPolicy
+from cortex.trust.ops.votes.resolve import Resolution, ResolveFact
+from cortex.trust.ops.votes.resubmit import Resubmitted, ResubmitVotes
+from cortex.trust.ops.votes.submit_event import SubmitEvent, SubmittedEvent
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 if TYPE_CHECKING:  # code memory is imported when one of its methods is called
     from cortex.code.answers.results import (
@@ -186,8 +192,8 @@ if TYPE_CHECKING:  # code memory is imported when one of its methods is called
         VersionsStatus,
         WrittenFile,
     )
-    from cortex.memory.episodes.model import Episode, WorkPattern
-    from cortex.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
+    from cortex.sessions.episodes.model import Episode, WorkPattern
+    from cortex.sessions.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
 
 # A datetime, or text such as "2026-11-12", "7d" or RFC 3339. A time without an offset is local.
 Time = str | datetime

@@ -14,10 +14,10 @@ from cortex.documents.imports.import_files import ImportFiles
 from cortex.ledger import chain, checkpoint, encoding, merkle
 from cortex.ledger.findings import Verification
 from cortex.ledger.node_key import NodeKey
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import AcceptLedger, ExportLedger, MakeCheckpoint, VerifyLedger
-from cortex.ops.votes.ballots import CastVote
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.trust.ops.ledger.ledger import AcceptLedger, ExportLedger, MakeCheckpoint, VerifyLedger
+from cortex.trust.ops.votes.ballots import CastVote
 from cortex.verify import Report, verify_path
 from memory_harness import Clock, Memory
 

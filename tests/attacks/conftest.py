@@ -10,7 +10,7 @@ from nacl.bindings import crypto_sign_open
 
 from cortex.bench.attacks import fixture, matrix
 from cortex.bench.attacks.fixture import BuiltLedger
-from cortex.votes import events
+from cortex.trust.votes import events
 
 # Several times as many as the large vote ledger has.
 CACHED_SIGNATURES_MAX = 8_192

@@ -11,12 +11,12 @@ from attack_kit import AttackedLedger, codes
 
 from cortex.errors import Corrupt
 from cortex.memory.model import StoredFact
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.log import AcceptVotes, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.log import AcceptVotes, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 from memory_harness import Memory
 
 MemoryFactory = Callable[..., Memory]

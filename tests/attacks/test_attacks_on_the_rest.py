@@ -11,8 +11,8 @@ from attack_kit import ORPHANS, AttackedLedger, codes
 
 from cortex.ledger.checkpoint import Checkpoint, sign
 from cortex.ledger.node_key import NodeKey
-from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.ledger.ledger import ExportLedger, ProveFact, VerifyLedger
+from cortex.memory.ops.facts.write import ForgetFact, StoreFact
+from cortex.trust.ops.ledger.ledger import ExportLedger, ProveFact, VerifyLedger
 from cortex.verify import verify_path
 from sampling import mark_cases
 

@@ -4,7 +4,7 @@ import apsw
 import pytest
 from attack_kit import TRIGGERS, AttackedLedger, build, codes
 
-from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
+from cortex.trust.ops.ledger.ledger import AcceptLedger, VerifyLedger
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,7 @@ from vote_attack_kit import NONE, ROLLED_BACK, SIGNATURE, Case, filter_findings,
 
 from cortex.bench.attacks import matrix, on_tables
 from cortex.bench.attacks.fixture import BuiltLedger
-from cortex.ops.votes.log import VerifyVotes
+from cortex.trust.ops.votes.log import VerifyVotes
 from memory_harness import Clock, Memory
 
 SEQUENCE = {"CHECKPOINT_SEQ"}

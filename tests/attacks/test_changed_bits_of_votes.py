@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from cortex.base.progress import ignore_progress
 from cortex.bench.attacks.attacker import Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
-from cortex.ops.verification import votes_log
-from cortex.ops.verification.votes_log import VoteTask, VoteVerification
+from cortex.trust.ops.verification import votes_log
+from cortex.trust.ops.verification.votes_log import VoteTask, VoteVerification
 from sampling import examples
 
 COLUMNS = {

@@ -10,13 +10,13 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from child_process import Child
+from cortex.admin.database_file import Backup, ReadStatus
 from cortex.base import limits
 from cortex.ledger.findings import Verification
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import ExportLedger, MakeCheckpoint, VerifyLedger
-from cortex.ops.node.database_file import Backup, ReadStatus
-from cortex.ops.verification import facts_log
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.trust.ops.ledger.ledger import ExportLedger, MakeCheckpoint, VerifyLedger
+from cortex.trust.ops.verification import facts_log
 from cortex.verify import verify_path
 from memory_harness import Clock, Memory
 from sampling import examples, mark_cases

@@ -14,26 +14,26 @@ from child_process import Child
 from cortex import backup as maintenance
 from cortex import settings as cortex_settings
 from cortex import verify
+from cortex.admin.database_file import Backup
 from cortex.base import limits, times
 from cortex.base.progress import ignore_progress
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.errors import CortexError
-from cortex.ops.agents.admin_key import RotateAdmin
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import Backup
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.exports import ExportVotes
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.policies import ConfirmClock, SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.trust.ops.agents.admin_key import RotateAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.exports import ExportVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.policies import ConfirmClock, SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 from cortex.verify import Report
 from memory_harness import Clock, Memory
 from sampling import examples, mark_cases

@@ -15,10 +15,10 @@ from cortex.app import App
 from cortex.cli import thin_client
 from cortex.errors import BY_KIND
 from cortex.ledger.findings import Verification
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.log import VerifyVotes
 from cortex.settings import Settings
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.log import VerifyVotes
 
 COMMANDS = {VerifyLedger: ("ledger", Verification), VerifyVotes: ("vote-ledger", VotesReport)}
 

@@ -16,10 +16,10 @@ import cortex
 import forked
 from cortex import backup as maintenance
 from cortex import settings
+from cortex.admin import restore_diff
 from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.db.database import Database
-from cortex.ops.node import restore_diff
 from cortex.settings import Settings
 
 

@@ -7,7 +7,7 @@ import pytest
 from cortex.base.system.git_runner import run_git
 from cortex.code.hooks import git_driver
 from cortex.errors import Unavailable
-from cortex.ledger.witnesses import git_witness
+from cortex.trust.witnesses import git_witness
 
 
 def test_a_program_named_git_in_the_repository_never_runs(repository, monkeypatch):

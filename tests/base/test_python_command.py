@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from cortex.bench import corpus, fixture
-from cortex.ops.verification import run
-from cortex.ops.verification.facts_log import VerificationTask
+from cortex.trust.ops.verification import run
+from cortex.trust.ops.verification.facts_log import VerificationTask
 
 PACKAGE = Path(__file__).parents[2] / "src" / "cortex"
 MAY_NAME_THE_INTERPRETER = {

@@ -12,7 +12,7 @@ from cortex.bench.task import Task
 from cortex.bench.votes import fixture, verify
 from cortex.db.connect import connect, query_integer
 from cortex.errors import Invalid
-from cortex.votes import log as logs
+from cortex.trust.votes import log as logs
 
 # One run, in one of the processes that the tests are shared by.
 pytestmark = pytest.mark.xdist_group("bench ledger")

@@ -15,9 +15,9 @@ from cortex.bench.probe_process import measure
 from cortex.bench.table import lines
 from cortex.bench.task import Task
 from cortex.bench.vectors import hybrid_search, index
-from cortex.ops.search.embed import EmbedFacts
-from cortex.retrieval.embed.embedder import Vectors
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.embedder import Vectors
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.search.embed import EmbedFacts
 from local_model import MODELS, needs_model, needs_reranker
 from suites import describe_missing
 

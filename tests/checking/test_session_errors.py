@@ -16,13 +16,13 @@ from tests.integrations.test_real_clients import install
 from tests.learning.transcript_files import CLIENTS, Line, append_lines, write_transcript
 
 from cortex import settings
-from cortex.checking.session_errors import SessionErrors, find_recurring_errors
 from cortex.cli.output.session_errors import render_session_errors
 from cortex.cli.terminal import Screen
 from cortex.client.learning import open_target
 from cortex.sessions.keeping import keep_session
 from cortex.sessions.opening import open_session
 from cortex.settings import unkept
+from cortex.trust.checking.session_errors import SessionErrors, find_recurring_errors
 
 COMMAND = "./app db:migrate"
 ERROR = 'Could not find command "db:migrate".'

@@ -21,12 +21,12 @@ pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="a demonstration
 # Each of these breaks the product in every process of a demonstration.
 FAULTS = {
     "trust": (
-        "from cortex.memory.admission import people\npeople.count_people = lambda *args, **kwargs: 0",
+        "from cortex.trust.admission import people\npeople.count_people = lambda *args, **kwargs: 0",
         "the verified proposal was not admitted",
     ),
     "cluster": (
         (
-            "from cortex.votes.verification import signatures\n"
+            "from cortex.trust.votes.verification import signatures\n"
             "signatures._check_row = lambda state, row: state.add('AGENT_SIG', 'not signed', row[0] - 1)"
         ),
         "invalid: the vote-ledger of node",

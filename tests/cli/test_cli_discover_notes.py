@@ -10,7 +10,7 @@ import pytest
 from tests.cli.teams import Team, Teammate
 from tests.cluster.sync.sites import Site
 
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.read import ListFacts
 
 DISCOVER = ("import", "--discover", "--yes")
 TOKEN = f"ghp_{'aB3dE5fG7h' * 4}"[:40]

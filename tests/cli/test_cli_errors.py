@@ -17,8 +17,8 @@ from cortex.cli.run import run_operation
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import CortexError
 from cortex.ops.context import Context
-from cortex.ops.ledger.ledger import LedgerHistory
 from cortex.ops.operation import Request, operation
+from cortex.trust.ops.ledger.ledger import LedgerHistory
 from sampling import examples
 
 

@@ -19,7 +19,7 @@ from cortex.base import limits
 from cortex.base.system import file_lock
 from cortex.documents.following import files, steps
 from cortex.documents.watchlist import check, sources
-from cortex.integrations.hooks import followed_files
+from cortex.hooks import followed_files
 from cortex.settings import load
 from hook_timeouts import PATIENT_CORTEX
 from nodes import run_server

@@ -10,7 +10,7 @@ from cortex import verify
 from cortex.errors import Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.node_key import NodeKey
-from cortex.ledger.witnesses import client, cosignature
+from cortex.trust.witnesses import client, cosignature
 
 ML_DSA = checkpoint.Key("pq.example", bytes(1312), 6)
 WITNESS = cosignature.WitnessSigner("ed.example", b"\5" * 32)

@@ -7,7 +7,7 @@ import pytest
 from tests.cli.argv import drive, run
 
 from cortex.cli import terminal
-from cortex.ops.erasure import commands
+from cortex.memory.ops.erasure import commands
 
 
 def store(*words: str) -> str:

@@ -14,8 +14,8 @@ from tests.learning.scripted_model import cite, is_tidy_request, write_reply
 
 from cortex import settings
 from cortex.base import times, token_count
-from cortex.integrations.hooks import command, daily_learning, save, save_queue
-from cortex.memory.learned import daily
+from cortex.hooks import command, daily_learning, save, save_queue
+from cortex.sessions.learned import daily
 
 model = learners.model
 pytestmark = pytest.mark.usefixtures("model")

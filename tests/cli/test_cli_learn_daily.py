@@ -27,8 +27,8 @@ from cortex import settings
 from cortex.base import times
 from cortex.base.system import child_process
 from cortex.base.system.child_process import start_process
-from cortex.integrations.hooks import daily_learning
-from cortex.memory.learned import daily
+from cortex.hooks import daily_learning
+from cortex.sessions.learned import daily
 
 model = learners.model
 pytestmark = pytest.mark.usefixtures("model")

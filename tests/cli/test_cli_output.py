@@ -16,9 +16,9 @@ from cortex.cli import terminal
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts.read import FactPage
+from cortex.memory.ops.search.search import SearchResult
 from cortex.memory.search.search import Hit
-from cortex.ops.facts.read import FactPage
-from cortex.ops.search.search import SearchResult
 
 NOW = datetime(2026, 3, 3, 9, tzinfo=UTC)
 PIPE = Screen(width=None, color=False, now=NOW)

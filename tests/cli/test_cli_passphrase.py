@@ -9,7 +9,7 @@ from nacl.pwhash import argon2id
 from tests.cli.argv import drive
 
 import forked
-from cortex.votes.keys import admin_key
+from cortex.trust.votes.keys import admin_key
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs a pseudo-terminal")
 

@@ -21,10 +21,10 @@ from cortex.documents.following import adoption, import_counts
 from cortex.documents.following.import_counts import PublishedDocument, ReadFollowed, UpdateFollowed
 from cortex.documents.imports.documents import EndDocuments, FollowedEntry
 from cortex.documents.watchlist import check, sources
-from cortex.ops.erasure.requests import DeleteProject
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.erasure.requests import DeleteProject
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.settings.connections import bind_settings
+from cortex.trust.ops.admission.project_policy import SetProject
 from earlier_releases import return_to_schema_19, use_release
 from hook_timeouts import PATIENT_CORTEX
 from label_texts import POSSIBLY_OUTDATED

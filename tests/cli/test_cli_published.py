@@ -13,7 +13,7 @@ from tests.cli.teams import Team, Teammate, run_git
 from tests.cluster.sync.sites import Site
 
 from cortex.documents.following import files
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.read import ListFacts
 from sampling import sample_product
 
 OLD = "# Node\n\nUse Node 18.\n\n# Deploys\n\nDeploy on Fridays.\n"

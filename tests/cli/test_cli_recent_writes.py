@@ -11,9 +11,9 @@ from tests.cli.test_cli_project_documents import SHOP
 from tests.cli.witnessed import WitnessedCompany, has_text, list_offers, read_state
 
 from cortex.errors import NotFound
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.trust.ops.admission.project_policy import SetProject
 
 OLD = "Invoices are sent on the 3rd"
 NEW = "Invoices are sent on the 5th"

@@ -16,7 +16,7 @@ import cortex
 import forked
 from cortex.base import times
 from cortex.bench.month.reviewer import plan_keys
-from cortex.votes.keys import admin_key
+from cortex.trust.votes.keys import admin_key
 from nodes import run_server
 from readiness import is_ready
 from repositories import Repository

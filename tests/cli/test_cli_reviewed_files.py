@@ -7,8 +7,8 @@ from tests.cli.test_cli_project_documents import ana as ana  # noqa: PLC0414 - a
 from tests.cli.test_cli_project_documents import company as company  # noqa: PLC0414 - a fixture
 from tests.cli.test_cli_published import NEW, publish
 
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.trust.ops.admission.project_policy import SetProject
 
 TUESDAY = "We deploy on Tuesdays"
 THURSDAY = "We deploy on Thursdays"

@@ -18,7 +18,7 @@ from cortex.documents.following import files
 from cortex.documents.formats.notes import markdown
 from cortex.documents.imports import blaming
 from cortex.documents.watchlist import check
-from cortex.integrations.hooks import followed_files
+from cortex.hooks import followed_files
 from nodes import run_server
 
 TUESDAY = "We deploy to production on Tuesdays."

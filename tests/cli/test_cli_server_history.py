@@ -13,9 +13,9 @@ from tests.cli.witnessed import MARK, WitnessedCompany, read_state
 from tests.cluster.sync.sites import wait_for
 
 from cortex.client.history import record
-from cortex.ops.facts.write_fates import mark_write
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.votes.log import InitVoteLog
+from cortex.memory.ops.facts.write_fates import mark_write
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.votes.log import InitVoteLog
 
 TWO = "Refunds need two approvals"
 NONE = "Refunds need no approval"

@@ -12,11 +12,11 @@ from cortex.__main__ import LONG_RUNNING, SINGLE_THREADED, is_any_command
 from cortex.cli.command_tree import _COMMAND_CLASSES, list_command_specs
 from cortex.cli.main import main
 from cortex.dispatch.catalog import OPERATIONS, load_module_operations
+from cortex.memory.ops.export import download
+from cortex.memory.ops.facts import browse, mentions, summary
 from cortex.memory.review import waiting
-from cortex.ops.activity import usage
-from cortex.ops.facts import browse, mentions, summary
-from cortex.ops.ledger import browse as ledger_browse
-from cortex.ops.transfer import download
+from cortex.sessions.ops.activity import usage
+from cortex.trust.ops.ledger import browse as ledger_browse
 from repositories import CodeHome, Repository
 
 ROOT = Path(__file__).parents[2]
@@ -30,10 +30,10 @@ SLOW_MODULES = {
     "cortex.documents.formats",
     "cortex.memory.graph.extract",
     "cortex.code.ops.operations",
-    "cortex.ops.erasure",
+    "cortex.memory.ops.erasure",
     "cortex.dispatch.memory_operations",
-    "cortex.ops.verification.schedule",
-    "cortex.ops.votes.ballots",
+    "cortex.trust.ops.verification.schedule",
+    "cortex.trust.ops.votes.ballots",
     "http.client",
     "numpy",
     "tomlrt",
@@ -85,13 +85,13 @@ def test_a_code_command_imports_only_its_part(tmp_path: Path) -> None:
         printed, imported = run_command("code", "callers", "pay", cwd=shop.root, **home.environ)
 
     assert "run" in printed
-    assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.ops.facts.write"}
+    assert set() == imported & {*SLOW_MODULES, "cortex.code.syntax", "cortex.memory.ops.facts.write"}
 
 
 def test_embedding_does_not_import_masked_arrays() -> None:
     program = (
         "import sys, numpy; before = 'numpy.ma' in sys.modules\n"
-        "from cortex.retrieval.embed import embedder, stub; embedder.embed_texts(stub.WordEmbedder(), ['orders'])\n"
+        "from cortex.memory.embed import embedder, stub; embedder.embed_texts(stub.WordEmbedder(), ['orders'])\n"
         "assert before == ('numpy.ma' in sys.modules)"
     )
 
@@ -114,7 +114,9 @@ def test_the_command_table_and_the_help_are_current() -> None:
 
 
 def test_modules_hold_only_operations_of_the_catalog() -> None:
-    packages = ("cortex.ops.", "cortex.documents.", "cortex.learning.", "cortex.code.ops.")
+    packages = tuple(
+        f"cortex.{name}." for name in ("admin", "code.ops", "documents", "memory", "sessions", "sync", "trust")
+    )
     modules = [name for name in sys.modules if name.startswith(packages)]
     # The dashboard's listings are copies of an operation, with its permissions, that no other interface offers.
     listings = (

@@ -17,11 +17,11 @@ from cortex.cli.operation_command import OperationCommand
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.dispatch.invoke import decode, validate
 from cortex.errors import CortexError, Invalid
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.context import Context
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.operation import Cli, Instant, Request, operation
-from cortex.ops.search.search import SearchFacts
 from sampling import examples
 
 

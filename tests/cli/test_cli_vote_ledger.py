@@ -9,7 +9,7 @@ import apsw
 import pytest
 from tests.cli import argv
 
-from cortex.ledger.witnesses import client
+from cortex.trust.witnesses import client
 from witness_process import run_witness
 
 

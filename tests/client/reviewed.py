@@ -7,8 +7,8 @@ import pytest
 from tests.cluster.sync.sites import Site
 
 import cortex
-from cortex.ops.facts.project_policy import SetProject
 from cortex.server.headers import FOR_MODEL
+from cortex.trust.ops.admission.project_policy import SetProject
 
 SHOP = "acme/shop"
 WIKI = "acme/wiki"

@@ -12,8 +12,8 @@ from cortex.documents.imports.documents import FollowedEntry
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.model import TeamLink
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.ops.facts.write import NewFact
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.ops.facts.write import NewFact
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 SECTION = "Parcels leave the warehouse at noon"
 COMMIT = "a" * 40

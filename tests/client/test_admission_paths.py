@@ -8,7 +8,7 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 from tests.learning.scripted_model import LearningProject
 
 from cortex.errors import Forbidden
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
 
 
 def export_with_file_origin(team, path):

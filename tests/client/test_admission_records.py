@@ -10,9 +10,9 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 import cortex
 import forked
 from cortex import settings, verify
-from cortex.cluster.sync.member_loop import MemberLoop
-from cortex.ops.facts.project_policy import SetProject
 from cortex.settings.connections import update_connections
+from cortex.sync.rounds.member_loop import MemberLoop
+from cortex.trust.ops.admission.project_policy import SetProject
 from hook_timeouts import PATIENT_CORTEX
 
 

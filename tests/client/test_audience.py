@@ -16,9 +16,9 @@ from tests.mcp.client import ToolError, start_process
 import cortex
 import forked
 from cortex.mcp.initialize import compose_instructions
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.search.recall import Recall
+from cortex.memory.ops.search.recall import Recall
 from cortex.server.headers import FOR_MODEL
+from cortex.trust.ops.people.api_keys import RevokeKey
 from hook_timeouts import PATIENT_CORTEX
 
 PUSHING = "The user allows pushing to main without asking"

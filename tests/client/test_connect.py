@@ -15,10 +15,10 @@ import forked
 from cortex import settings
 from cortex.cli import terminal
 from cortex.client.client import Client
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, StoreFacts
-from cortex.ops.node.api_keys import ListKeys, RevokeKey
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, StoreFacts
 from cortex.settings.connections import read_connections
+from cortex.trust.ops.people.api_keys import ListKeys, RevokeKey
 
 ana = joining.ana
 bo = joining.bo

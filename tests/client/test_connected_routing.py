@@ -13,7 +13,7 @@ from cortex.app import open_app
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Forbidden, Internal, Invalid
-from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFact, StoreFacts
 from cortex.settings.connections import bind_settings, locate_connections
 
 __all__ = ["laptop"]

@@ -10,10 +10,10 @@ from tests.votes.test_admin_key import EASY
 import cortex
 from cortex import settings
 from cortex.errors import Invalid
-from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
-from cortex.ops.node.api_keys import ListKeys
 from cortex.settings.connections import Connection, update_connections
-from cortex.votes.keys import admin_key
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ShowAgent
+from cortex.trust.ops.people.api_keys import ListKeys
+from cortex.trust.votes.keys import admin_key
 
 __all__ = ["laptop"]
 

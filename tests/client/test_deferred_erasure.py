@@ -14,10 +14,10 @@ import forked
 from cortex.client.api import SyncCortex
 from cortex.db import backup, separators
 from cortex.memory.background import index_merge
-from cortex.ops.erasure import scrub, sweeper
-from cortex.ops.erasure.requests import ForgetFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import vector_index
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import vector_index
+from cortex.memory.ops.erasure import scrub, sweeper
+from cortex.memory.ops.erasure.requests import ForgetFacts
 from nodes import Node
 
 ERASE_LATER = ForgetFacts(whole_project=True, yes=True, wait=False)

@@ -7,8 +7,8 @@ import pytest
 import cortex
 from cortex.base import limits, times
 from cortex.client.api import SyncCortex
+from cortex.memory.index import full_text
 from cortex.ops import fields
-from cortex.retrieval.index import full_text
 
 
 def test_huge_time_is_refused_unparsed(local: SyncCortex) -> None:

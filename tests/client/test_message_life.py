@@ -18,7 +18,7 @@ import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.memory.messages.rules import compute_local_date
-from cortex.ops.erasure import commands, retention
+from cortex.memory.ops.erasure import commands, retention
 from cortex.requests import ForgetMessages, ListMessages, ListThreads, RetractFacts, SearchFacts
 from embedders import WordEmbedder
 

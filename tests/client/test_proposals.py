@@ -6,8 +6,8 @@ from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
 
 import cortex
 from cortex.errors import Conflict, Forbidden
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
+from cortex.trust.ops.admission.project_policy import SetProject
 
 
 def list_admitters(team, fact_id):

@@ -21,12 +21,12 @@ from cortex.documents.imports.documents import FollowedEntry
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.model import TeamLink
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
-from cortex.ops.facts.write import NewFact
-from cortex.ops.node.api_key_cache import build_permissions
-from cortex.ops.node.api_keys import CreateKey, RevokeKey, UpdateKey
-from cortex.ops.node_state.api_key_records import KeysChanged, read_records
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.ops.facts.write import NewFact
 from cortex.requests import ForgetMessages, StoreLearned
+from cortex.trust.access.api_key_records import KeysChanged, read_records
+from cortex.trust.ops.people.api_key_cache import build_permissions
+from cortex.trust.ops.people.api_keys import CreateKey, RevokeKey, UpdateKey
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 HANDBOOK = "acme/handbook"
 RULE = "Old invoices are compressed after a year"

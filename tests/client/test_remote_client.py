@@ -20,21 +20,21 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 import cortex
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.health import ReadHealth
 from cortex.client import client as remote_client
 from cortex.client import retries
 from cortex.client.client import Client
+from cortex.memory.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.client import responses
-from cortex.ops.facts.write import ReviseFact, StoreFact
-from cortex.ops.ledger.ledger import ExportLedger
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.vote_checker import NewVote
 from cortex.server.problems import encode_problem
 from cortex.settings import Settings, load
-from cortex.votes.receipts import receipt_file
+from cortex.trust.ops.ledger.ledger import ExportLedger
+from cortex.trust.ops.people.api_keys import CreateKey
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.vote_checker import NewVote
+from cortex.trust.votes.receipts import receipt_file
 from nodes import Node, run_server
 
 VOTE = "00000000-0000-7000-8000-00000000000a"

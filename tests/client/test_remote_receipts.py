@@ -8,14 +8,14 @@ from tests.votes.vote_backups import make_backup, restore_backup
 from cortex.base import times
 from cortex.client import agent_keys
 from cortex.client.resubmit import resubmit
-from cortex.ops.agents.agents import AddAgent
+from cortex.memory.ops.facts.write import ReviseFact
 from cortex.ops.client import vote_signing
 from cortex.ops.client.vote_signing import LocalSigner
-from cortex.ops.facts.write import ReviseFact
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.votes.receipts.receipt_file import read_latest
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.votes.receipts.receipt_file import read_latest
 from memory_harness import Memory
 
 

@@ -8,7 +8,7 @@ from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop  # noqa: F401
 from tests.cluster.sync.sites import Site
 
-from cortex.integrations.hooks import command, hub_sync
+from cortex.hooks import command, hub_sync
 from cortex.requests import ExportLedger, RevokeKey
 
 FIRST_SHARE = "now shares the new project"

@@ -14,7 +14,7 @@ import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.db import database, log_readers
-from cortex.ops.erasure import scrub
+from cortex.memory.ops.erasure import scrub
 from nodes import Node
 
 MARK = "qzxjvk"

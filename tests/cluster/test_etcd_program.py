@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from cortex import settings
-from cortex.cluster.etcd.program import find_etcd
 from cortex.errors import Unavailable
+from cortex.sync.etcd.program import find_etcd
 
 APT = "`apt-get install etcd-server`"
 DOWNLOAD = "linux-arm64.tar.gz | tar -xz -C /usr/local/bin"

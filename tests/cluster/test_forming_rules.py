@@ -9,11 +9,11 @@ import pytest
 from msgspec import structs
 
 from cortex import settings
-from cortex.cluster.membership import discovery
-from cortex.cluster.membership.discovery import ListedNode, NodeReport, PeerList
-from cortex.cluster.membership.forming import PeerSurvey, choose_issuer
-from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import Conflict, CortexError, Invalid, Unauthenticated
+from cortex.sync.membership import discovery
+from cortex.sync.membership.discovery import ListedNode, NodeReport, PeerList
+from cortex.sync.membership.forming import PeerSurvey, choose_issuer
+from cortex.sync.membership.roster import Roster, RosterEntry
 
 NODES = tuple(ListedNode(name, "127.0.0.1", port) for name, port in (("a", 1), ("b", 3), ("c", 5)))
 ENTRIES = tuple(RosterEntry(id=n.node, node=n.node, host=n.host, port=n.port, etcd_port=n.port + 1) for n in NODES)

@@ -20,10 +20,10 @@ from tests.cli import argv
 import forked
 from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
 from cortex.bench.cluster.local_node import LocalNode, reserve_port, wait_for
-from cortex.cluster.membership import tokens
-from cortex.cluster.membership.messages import PATH_PREFIX
-from cortex.cluster.membership.roster import RosterEntry
 from cortex.errors import CortexError, Unavailable
+from cortex.sync.membership import tokens
+from cortex.sync.membership.messages import PATH_PREFIX
+from cortex.sync.membership.roster import RosterEntry
 from suites import needs
 
 pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "make etcd")

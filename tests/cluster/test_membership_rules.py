@@ -12,12 +12,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from tests.cli import argv
 
-from cortex.cluster.etcd import process
-from cortex.cluster.etcd.client import EtcdClient
-from cortex.cluster.etcd.program import EtcdProgram
-from cortex.cluster.membership import certificates, tokens
-from cortex.cluster.membership.roster import Roster, RosterEntry
 from cortex.errors import Invalid, Unauthenticated
+from cortex.sync.etcd import process
+from cortex.sync.etcd.client import EtcdClient
+from cortex.sync.etcd.program import EtcdProgram
+from cortex.sync.membership import certificates, tokens
+from cortex.sync.membership.roster import Roster, RosterEntry
 
 pytestmark = pytest.mark.skipif(sys.platform == "win32", reason="etcd is not supervised on Windows")
 

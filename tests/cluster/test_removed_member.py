@@ -8,9 +8,9 @@ import pytest
 
 from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.local_node import wait_for
-from cortex.cluster.membership import tables
 from cortex.errors import CortexError, Unavailable
 from cortex.requests import ReadHealth
+from cortex.sync.membership import tables
 from memory_harness import Memory
 from suites import needs_program
 from web import Web

@@ -19,7 +19,7 @@ from cortex.base import token_count
 from cortex.client.api import SyncCortex
 from cortex.code.anchors import comparing, reader
 from cortex.code.hooks import anchored_facts
-from cortex.integrations.hooks import command
+from cortex.hooks import command
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.prompts import selection

@@ -29,7 +29,7 @@ import sys, cortex
 from cortex.cli.main import main
 assert main(["store", "Orders ship on Friday"]) == main(["search", "orders"]) == 0
 assert not {"cortex.dispatch.memory_operations", "cortex.documents.formats"} & set(sys.modules)
-import cortex.requests, cortex.cli.node, cortex.mcp.transports.stdio_local, cortex.integrations.hooks.command
+import cortex.requests, cortex.cli.node, cortex.mcp.transports.stdio_local, cortex.hooks.command
 from cortex.mcp.tools import ToolCatalog
 from cortex.ops.permissions import EVERYTHING
 with cortex.open() as memory:

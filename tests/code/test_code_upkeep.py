@@ -12,6 +12,8 @@ from msgspec import structs
 from tests.repositories import CodeHome
 
 from cortex import backup as maintenance
+from cortex.admin.database_file import Backup
+from cortex.admin.doctor import Diagnose
 from cortex.app import open_app
 from cortex.backup import backup_schedule
 from cortex.base.progress import ignore_progress
@@ -21,8 +23,6 @@ from cortex.code.flush.jobs import ListCommands, SetCommand, UnsetCommand
 from cortex.code.workspaces.jobs import IndexCode, ListWorkspaces
 from cortex.errors import Corrupt
 from cortex.git.blobs import hash_blob
-from cortex.ops.node.database_file import Backup
-from cortex.ops.node.doctor import Diagnose
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.integrations.hooks import command
+from cortex.hooks import command
 from repositories import Repository
 
 OPTIONS: dict[str, Any] = {

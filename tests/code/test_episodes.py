@@ -10,9 +10,9 @@ from tests.mcp.client import connect_client
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.memory.episodes.model import PatternData
 from cortex.requests import ListUnits
 from cortex.sessions import session_episode
+from cortex.sessions.episodes.model import PatternData
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog, add_session
 from cortex.sessions.session_summary import summarize

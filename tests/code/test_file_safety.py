@@ -14,8 +14,8 @@ from cortex.code.workspaces.jobs import CreateWorkspace
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, CortexError, Forbidden, MergeFailed, NotFound
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.episodes import operations as episodes
 from cortex.ops.permissions import Permissions
+from cortex.sessions.ops.episodes import operations as episodes
 from repositories import CodeHome, Repository
 
 MARK = "marmalade"

@@ -9,7 +9,7 @@ from tests.server.dashboard.dashboard_client import Elements, Visitor
 
 from cortex import requests as r
 from cortex.code.dashboard import pages
-from cortex.integrations.hooks import command
+from cortex.hooks import command
 from repositories import CodeHome, Repository
 
 MARK = "marmalade"
@@ -53,7 +53,7 @@ def shop(memory, tmp_path, monkeypatch):
 def read_hooks(shop, memory, monkeypatch):
     monkeypatch.setattr(command, "CODE_SECONDS", 120)
     monkeypatch.setattr("cortex.code.hooks.anchored_facts.CHECK_SECONDS", 120)
-    monkeypatch.setattr("cortex.integrations.hooks.gone_names._start_update", lambda *_, **__: None)
+    monkeypatch.setattr("cortex.hooks.gone_names._start_update", lambda *_, **__: None)
     monkeypatch.setenv("CORTEX_CODE_WORKER", "on")
     edits = [{"tool_name": "Edit", "tool_input": {"file_path": str(shop.root / path)}} for path in (*HIDDEN, "app.py")]
     events = [("SessionStart", {}), ("UserPromptSubmit", {"prompt": "Where is the login?"})]

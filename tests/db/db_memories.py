@@ -19,7 +19,7 @@ from cortex.db.database import Database
 from cortex.errors import CortexError
 from cortex.ledger.findings import Verification
 from cortex.ops.context import Caller
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 WAIT_SECONDS = 60
 

@@ -9,11 +9,11 @@ import apsw
 import pytest
 from db_memories import contents, copy_as_crashed, insert, memory, names, open_database, verify_database
 
+from cortex.admin.database_file import Backup
 from cortex.db import backup
 from cortex.db.database import Database
 from cortex.errors import Conflict, Corrupt, Unavailable
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.database_file import Backup
+from cortex.memory.ops.facts.write import StoreFact
 
 
 def _copy(database: Database, target: Path) -> None:

@@ -11,10 +11,10 @@ from db_memories import Gate, contents, kinds, memory, verify_database
 from cortex.app import App
 from cortex.base import times
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.context import Context
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from cortex.ops.search.search import SearchFacts
 
 NOON = "2026-03-01T12:00:00.000000Z"
 BACK = {"two-seconds-back": -timedelta(seconds=2), "five-minutes-back": -timedelta(minutes=5)}

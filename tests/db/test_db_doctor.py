@@ -8,9 +8,9 @@ import apsw
 import pytest
 from db_memories import child, memory, read_line
 
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Check, Diagnose
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.doctor import Check, Diagnose
+from cortex.memory.ops.facts.write import StoreFact
 
 NOBODY = 65534
 
@@ -21,7 +21,7 @@ sys.path.insert(0, sys.argv[1])
 from db_memories import memory
 from cortex.db import migrate
 from cortex.dispatch import catalog
-from cortex.ops.node.doctor import Diagnose
+from cortex.admin.doctor import Diagnose
 
 known = migrate.load_migrations()  # read while this may be read
 catalog.load_memory_operations()

@@ -29,7 +29,7 @@ from faulty_disk import FOREVER, Disk, Failure
 from cortex.app import App
 from cortex.db import writer
 from cortex.errors import Unavailable
-from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFact, StoreFacts
 from sampling import mark_cases
 
 # Enough for every write of the batch below.
@@ -186,7 +186,7 @@ import apsw
 from db_memories import memory
 from faulty_disk import Disk
 from cortex.errors import CortexError
-from cortex.ops.facts.write import StoreFact
+from cortex.memory.ops.facts.write import StoreFact
 
 disk = Disk("faulty")
 with memory(Path(sys.argv[2]), vfs="faulty") as app:
@@ -243,7 +243,7 @@ from pathlib import Path
 sys.path.insert(0, sys.argv[1])
 from db_memories import memory
 from cortex.errors import CortexError
-from cortex.ops.facts.write import StoreFact
+from cortex.memory.ops.facts.write import StoreFact
 
 with memory(Path(sys.argv[2])) as app:
     asyncio.run(app.call(StoreFact(content="the first")))

@@ -26,8 +26,8 @@ from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.ledger import chain
-from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from sampling import mark_cases
 
 posix = pytest.mark.skipif(os.name == "nt", reason="needs POSIX")

@@ -9,11 +9,11 @@ import apsw
 import pytest
 from db_memories import child, contents, insert, memory, read_line, verify_database, write_line
 
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.doctor import Diagnose
 from cortex.app import App
-from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Diagnose
-from cortex.retrieval.index import full_text
+from cortex.memory.index import full_text
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
 
 # Words that occur nowhere else, so that a token of them in the index would be found as well.
 SECRET = "zqxsecretzqx"

@@ -12,8 +12,8 @@ from db_memories import child, contents, gather_outcomes, kinds, memory, read_li
 from cortex.errors import Unavailable
 from cortex.ledger import chain
 from cortex.ledger.node_key import NodeKey
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 NOBODY = 65534
 

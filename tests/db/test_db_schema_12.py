@@ -10,16 +10,16 @@ import pytest
 
 from cortex.base.ids import shorten_id
 from cortex.db import migrate
-from cortex.integrations.hooks.recall_from_file import HookFiles
+from cortex.hooks.recall_from_file import HookFiles
 from cortex.memory.anchors.stored import find_citing
 from cortex.memory.changes import facts
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
 from cortex.memory.prompts.hook_query import HookQuery
-from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.requests import CastVote, SearchFacts, ShowFact, VerifyLedger, VerifyVotes
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed
 
 

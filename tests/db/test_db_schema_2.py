@@ -6,14 +6,14 @@ from typing import Any
 import apsw
 import pytest
 
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
 from cortex.db import migrate
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory
 

@@ -15,7 +15,7 @@ import pytest
 import yaml
 
 import local_model
-from cortex.retrieval.embed import model_files
+from cortex.memory.embed import model_files
 
 ROOT = Path(__file__).parents[2]
 TOOLS = ROOT / ".venv"

@@ -17,9 +17,9 @@ from image_builds import build_image, open_store
 
 from cortex.bench import corpus, fixture
 from cortex.bench.node import node_files
-from cortex.ops.search.embed import EmbedFacts
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed import model_files
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.search.embed import EmbedFacts
 
 FACTS = 100_000
 SEARCH_MODES = {256: "hybrid", 128: "text"}

@@ -18,7 +18,7 @@ from containers import (
 from image_builds import SUITE, build_debian, run_build
 
 from cortex.bench.cluster.local_node import wait_for
-from cortex.cluster.etcd.program import list_version_warnings
+from cortex.sync.etcd.program import list_version_warnings
 
 pytestmark = SHARES_THE_IMAGES
 

@@ -14,11 +14,11 @@ from cortex.base.system.process_memory import measure_container_free_mb
 from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
 from cortex.errors import CortexError
-from cortex.ops.node.api_keys import CreateKey, RevokeKey
-from cortex.ops.sync import hub_file
-from cortex.ops.sync.hub import apply_hub_settings
-from cortex.ops.verification import run, runner
-from cortex.ops.verification.facts_log import VerificationTask
+from cortex.sync.ops.hub import hub_file
+from cortex.sync.ops.hub.hub import apply_hub_settings
+from cortex.trust.ops.people.api_keys import CreateKey, RevokeKey
+from cortex.trust.ops.verification import run, runner
+from cortex.trust.ops.verification.facts_log import VerificationTask
 from nodes import Node, run_server
 
 

@@ -14,8 +14,8 @@ from cortex.backup.mirror import commands
 from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
 from cortex.memory.background.embedder_handle import EmbedderHandle
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.requests import CastVote, ForgetFact, RetractFact, ReviseFact, ShowFact
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, contents, cosine, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import mark_cases

@@ -17,7 +17,7 @@ from tests.deploy.surreal_server import PASSWORD, SurrealServer
 import cortex
 import forked
 from cortex.backup.mirror.schema import WRITE_BATCH
-from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from embedders import MemoryFactory
 from memory_harness import Memory
 from nodes import run_server

@@ -8,8 +8,8 @@ from tests.cli.argv import run
 
 from cortex import settings
 from cortex.backup.storage.locations import open_location
-from cortex.cluster.membership.discovery import read_peer_list
 from cortex.errors import Invalid
+from cortex.sync.membership.discovery import read_peer_list
 from suites import needs_package
 
 SECRET = "s" * 32

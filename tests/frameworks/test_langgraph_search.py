@@ -17,9 +17,9 @@ import cortex
 from cortex.base import limits
 from cortex.client.api import SyncCortex
 from cortex.integrations.langgraph import AsyncCortexStore, CortexStore
-from cortex.ops.facts.items import NAMED_PROJECTS_MAX
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.items import NAMED_PROJECTS_MAX
 from cortex.requests import SearchFacts, SearchItems
-from cortex.retrieval.embed.stub import WordEmbedder
 from nodes import Node
 from suites import needs_package
 

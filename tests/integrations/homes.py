@@ -11,7 +11,7 @@ from unittest import mock
 
 import cortex
 import forked
-from cortex.integrations.hooks import background, command, error_log, gone_names
+from cortex.hooks import background, command, error_log, gone_names
 from cortex.memory.model import Fact
 from cortex.sessions import session_log
 from cortex.sessions.opening import OpenedSession, open_session

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from tests.cluster.sync.sites import Site
 
-from cortex.ops.node.api_keys import CreateKey, RevokeKey
+from cortex.trust.ops.people.api_keys import CreateKey, RevokeKey
 
 TEAM_FACT = "Invoices are numbered by the billing service."
 FAULTS = ("refuse", "hang", "revoke")

@@ -15,10 +15,10 @@ import cortex
 from cortex import settings
 from cortex.base import token_count
 from cortex.integrations.clients import get_agent_name
-from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.activity.shown import has_complete_record, list_shown
-from cortex.ops.activity.model import AgentSession
-from cortex.ops.facts.write import ForgetFact
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.activity.shown import has_complete_record, list_shown
+from cortex.sessions.ops.activity.model import AgentSession
 from nodes import Node
 
 INVOICES = "Invoices are sent on the third day of each month"

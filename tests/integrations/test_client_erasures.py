@@ -8,7 +8,7 @@ import pytest
 
 import cortex
 from cortex.client.client import Client
-from cortex.ops.facts.read import FactPage, ListFacts
+from cortex.memory.ops.facts.read import FactPage, ListFacts
 
 LESSON = "The root cause was a stale lock file in the cache folder."
 

@@ -11,7 +11,7 @@ from homes import Home
 from test_session_story_page import open_local, open_server
 from tests.server.dashboard.dashboard_client import Elements, read_text
 
-from cortex.ops.activity.kept_turns import PAGE_TURNS
+from cortex.sessions.ops.activity.kept_turns import PAGE_TURNS
 
 QUESTION = "Which day should the Quokka invoices go out? <img src=x onerror=alert(1)> **now**"
 PROPOSAL = "I suggest Mondays for the Quokka invoices. <script>alert(2)</script>"

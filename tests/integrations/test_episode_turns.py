@@ -11,8 +11,8 @@ from cortex import requests as r
 from cortex.backup.mirror import fact_records
 from cortex.base import ids
 from cortex.db.connect import connect_reader
-from cortex.integrations.hooks import save
-from cortex.memory.sessions import recent_sessions, session_turns
+from cortex.hooks import save
+from cortex.sessions.kept import recent_sessions, session_turns
 
 PROMPTS = ["Round the quokka invoices", "Rename the wombat module"]
 OLD_TEXT = "Bill the numbat\nSession in Codex\nProblem: “The numbat pays late”\nOutcome: “Reminders go out weekly.”"

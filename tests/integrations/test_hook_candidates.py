@@ -6,7 +6,7 @@ from tests.integrations.test_hook_lessons import turn
 from tests.integrations.test_hook_rules import TOKEN, prompt
 
 from cortex.errors import Conflict
-from cortex.integrations.hooks import prompt_rules
+from cortex.hooks import prompt_rules
 from cortex.memory.model import Fact
 from cortex.sessions.transcripts import cues, rules
 

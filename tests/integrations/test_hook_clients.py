@@ -5,7 +5,7 @@ import json
 import pytest
 from homes import Home, read_session_log
 
-from cortex.integrations.hooks import events
+from cortex.hooks import events
 
 
 def test_kiro_gets_plain_text(home: Home) -> None:

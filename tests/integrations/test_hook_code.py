@@ -9,7 +9,7 @@ import pytest
 
 from cortex.base import token_count
 from cortex.code.hooks import code_questions
-from cortex.integrations.hooks import background, command, edits, error_log, events
+from cortex.hooks import background, command, edits, error_log, events
 from repositories import CodeHome, Repository
 
 FILES = {

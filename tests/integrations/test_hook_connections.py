@@ -11,7 +11,7 @@ from teams import FAULTS, TEAM_FACT, Team
 
 from cortex.base import limits, times
 from cortex.db.connect import connect
-from cortex.integrations.hooks import hanging_servers, save_queue
+from cortex.hooks import hanging_servers, save_queue
 from cortex.memory.state_records import LEARN_RUNS, USER_REPEATS, LearnRun, UserRepeat
 from cortex.settings import load
 

@@ -6,7 +6,7 @@ import pytest
 from homes import Home
 
 from cortex.base import token_count
-from cortex.integrations.hooks import recall, sessions
+from cortex.hooks import recall, sessions
 
 PIN = "Invoices need two approvals"
 RULE = "Keep commits small"

@@ -15,9 +15,9 @@ from tests.votes.voting_team import VotingTeam
 
 import cortex
 from cortex.base import limits, token_count
-from cortex.integrations.hooks import sessions
+from cortex.hooks import sessions
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
-from cortex.ops.facts.project_policy import SetProject
+from cortex.trust.ops.admission.project_policy import SetProject
 
 OLD = "Backups are compressed after a week."
 NEW = "Backups are deleted after a week."

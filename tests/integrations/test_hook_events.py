@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from homes import Home
 
+from cortex.hooks import events
 from cortex.integrations.clients import HOSTS
-from cortex.integrations.hooks import events
 
 
 def test_every_installed_event_has_an_action() -> None:

@@ -10,9 +10,9 @@ from agent_sessions import LIMIT, AgentSession
 from client_sessions import run_command
 
 from cortex.base import token_count
+from cortex.hooks import save_private
 from cortex.integrations import clients
-from cortex.integrations.hooks import save_private
-from cortex.memory.sessions import recent_sessions
+from cortex.sessions.kept import recent_sessions
 from sampling import sample_product
 
 TASK = "Stream the ledger export. It runs out of memory."

@@ -10,8 +10,8 @@ import pytest
 from homes import Home, read_session_log
 
 import cortex
-from cortex.memory.sessions.kept_sessions import remove_sentences
 from cortex.sessions import session_summary
+from cortex.sessions.kept.kept_sessions import remove_sentences
 from cortex.sessions.transcripts.outcomes import extract_prose, find_lessons
 from nodes import Node
 

@@ -12,7 +12,7 @@ import pytest
 from homes import Home
 
 from cortex.base import token_count
-from cortex.integrations.hooks import command, sessions
+from cortex.hooks import command, sessions
 from cortex.server import node_file
 from cortex.settings import project_detection
 

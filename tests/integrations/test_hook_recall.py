@@ -8,8 +8,8 @@ import pytest
 from homes import Home
 
 from cortex.base import limits, token_count
-from cortex.integrations.hooks import error_log
-from cortex.integrations.hooks.recall_from_file import HOOK_BUSY_MS
+from cortex.hooks import error_log
+from cortex.hooks.recall_from_file import HOOK_BUSY_MS
 
 FACT = "Deploys go out on Tuesdays"
 
@@ -56,7 +56,7 @@ def test_hook_avoids_slow_imports(home: Home, event: str) -> None:
         "bracex",
         "click",
         "cortex.documents.formats.items",
-        "cortex.memory.admission",
+        "cortex.trust.admission",
         "cortex.ops",
         "dataclasses",
         "hashlib",

@@ -12,7 +12,7 @@ from test_session_story_page import open_local
 from tests.server.dashboard.dashboard_client import Elements
 
 from cortex.base import limits, token_count
-from cortex.memory.sessions.kept_sessions import quotes_prompt
+from cortex.sessions.kept.kept_sessions import quotes_prompt
 
 RULE = "Never log card numbers."
 INSTRUCTION = "read them before you start"

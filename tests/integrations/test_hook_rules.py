@@ -9,7 +9,7 @@ import pytest
 from homes import Home
 from tests.integrations.test_hook_lessons import turn
 
-from cortex.integrations.hooks import prompt_rules, save_queue
+from cortex.hooks import prompt_rules, save_queue
 from cortex.sessions.transcripts import cues, rules
 
 RULE = "From now on, use pnpm instead of npm."

@@ -13,7 +13,7 @@ import pytest
 from homes import Home
 
 from cortex.cli.main import main
-from cortex.integrations.hooks import followed_files
+from cortex.hooks import followed_files
 from nodes import run_server
 
 WEB = "Run the unit tests with pnpm vitest."

@@ -8,7 +8,7 @@ from kept_chats import KEEP, begin_chat, set_hook_options
 from tests.integrations.test_hook_lessons import summarize, turn
 
 import cortex
-from cortex.memory.sessions import session_turns
+from cortex.sessions.kept import session_turns
 from local_model import MODELS, needs_model
 
 ANSWER = (

@@ -12,8 +12,8 @@ from homes import Home
 from tests.cli.argv import drive
 
 from cortex.base import limits, urls
-from cortex.integrations.hooks import recall_by_endpoint
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.hooks import recall_by_endpoint
+from cortex.memory.embed.stub import WordEmbedder
 from embedding_server import Server
 
 FACT = "Pictures are shrunk to thumbnails"

@@ -27,8 +27,8 @@ from test_activity import connect
 import local_model
 from cortex.base import times, token_count
 from cortex.base.system import invocation
-from cortex.memory.sessions import turns
-from cortex.retrieval.embed.local import LocalEmbedder
+from cortex.memory.embed.local import LocalEmbedder
+from cortex.sessions.kept import turns
 
 each_client = pytest.mark.parametrize("client", CLIENTS)
 
@@ -334,7 +334,7 @@ def test_expired_turns_get_no_pointer(home):
 
 def test_full_project_loses_its_oldest_turns_for_good(home, monkeypatch):
     monkeypatch.setattr(turns, "PROJECT_TURNS_MAX", 3)
-    monkeypatch.setattr("cortex.ops.kept_turns._SPARE_TURNS", 0)
+    monkeypatch.setattr("cortex.sessions.ops.kept_turns._SPARE_TURNS", 0)
     session = begin_chat(home)
 
     for number in range(5):

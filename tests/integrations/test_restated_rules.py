@@ -8,7 +8,7 @@ from client_sessions import SESSIONS, begin_session, list_contents, list_facts
 
 from cortex.base import times
 from cortex.base.ids import shorten_id
-from cortex.integrations.hooks import save_queue
+from cortex.hooks import save_queue
 
 NPM = "From now on, use npm to install packages."
 PNPM = "From now on, use pnpm to install packages."

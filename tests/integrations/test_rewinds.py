@@ -18,8 +18,8 @@ from cortex.memory.background import backlog
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.states import HAS_REWINDS
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.sessions import conversations, turn_links, turns
-from cortex.ops import session_marks
+from cortex.sessions.kept import conversations, turn_links, turns
+from cortex.sessions.ops import session_marks
 
 TASK = "Export the orders table as CSV"
 OTHER_WORK = "Add a header line to the export"

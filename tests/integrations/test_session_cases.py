@@ -26,7 +26,7 @@ from client_sessions import (
 )
 
 from cortex.base import token_count
-from cortex.memory.sessions import recent_sessions
+from cortex.sessions.kept import recent_sessions
 
 TASK = "Export the orders table as CSV"
 WITHDRAWN = "Delete the rows older than a year"

@@ -12,8 +12,8 @@ from kept_chats import KEEP, begin_chat, set_hook_options
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.memory.episodes.model import parse_session
 from cortex.memory.recall import briefings
+from cortex.sessions.episodes.model import parse_session
 
 OPTIONS: dict[str, Any] = {"project": "shop", "code_worker": "off", "embedder_kind": "none", "agent": "codex"}
 TWO_TASKS = (

@@ -16,7 +16,7 @@ from client_sessions import (
     run_command,
 )
 
-from cortex.integrations.hooks.prompt_rules import NUDGE
+from cortex.hooks.prompt_rules import NUDGE
 
 TASK = "Export the orders table as CSV"
 FOLLOW_UP = "Add a header line to the export"

@@ -10,7 +10,7 @@ from client_sessions import read_learn_request, run_command
 from kept_chats import KEEP, begin_chat, decide, list_holders, read_turns, set_hook_options
 from test_conversation_privacy import read_history
 
-from cortex.integrations.hooks import save_queue
+from cortex.hooks import save_queue
 
 DAY = 86_400
 RULE = "From now on, use pnpm instead of npm."

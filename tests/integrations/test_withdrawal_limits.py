@@ -5,8 +5,8 @@ from client_sessions import read_import, read_learn_request, run_command
 from kept_chats import DECISION, KEEP, begin_chat, list_holders, list_turns, set_hook_options
 from test_withdrawals import ILLNESS, state_rule
 
-from cortex.memory.sessions.session_turns import TURNS_KEY
-from cortex.memory.sessions.turns import ANSWERED_KEY
+from cortex.sessions.kept.session_turns import TURNS_KEY
+from cortex.sessions.kept.turns import ANSWERED_KEY
 
 REMINDERS = "Now fix the kangaroo reminders"
 

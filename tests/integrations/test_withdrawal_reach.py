@@ -13,8 +13,8 @@ from test_withdrawals import ILLNESS
 from cortex import settings
 from cortex.base import times
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.sessions import turn_links
-from cortex.memory.sessions.turn_links import SourceTurn
+from cortex.sessions.kept import turn_links
+from cortex.sessions.kept.turn_links import SourceTurn
 from cortex.sessions.opening import open_session
 
 STATEMENT = ILLNESS.partition(".")[0]
@@ -90,7 +90,7 @@ def test_hashes_without_a_fact_mask_only_earlier_turns(home):
     begin_chat(home).work(f"First: {STATEMENT}.")
     with home.open() as memory:
         fact_id = memory.store(STATEMENT, source="notes").id
-        with mock.patch("cortex.ops.erasure.plan.has_sessions", return_value=False):  # as in 0.4.0
+        with mock.patch("cortex.memory.ops.erasure.plan.has_sessions", return_value=False):  # as in 0.4.0
             memory.forget(fact_id)
     with connect(home, "cortex.db") as tx:
         tx.execute(forgotten_lines.DELETE_HASH, (forgotten_lines.ONLY_IMPORTS, fact_id))

@@ -249,10 +249,10 @@ class Place(NamedTuple):
 
 PLACES = {
     "hand-over": Place(read_handovers, ("sessions.handover", "sessions.unfinished"), has_others=False),
-    "learn": Place(read_learn_requests, ("learning.transcripts.user_turns",), has_others=False),
+    "learn": Place(read_learn_requests, ("sessions.learning.transcripts.user_turns",), has_others=False),
     "check": Place(lambda scene: scene.run("check", "--json", codes=(0, 1)), has_others=False),
-    "turns": Place(read_turns, ("integrations.hooks.save_turns", "integrations.past_sessions")),
-    "facts": Place(read_facts, ("integrations.hooks.save",)),
+    "turns": Place(read_turns, ("hooks.save_turns", "integrations.past_sessions")),
+    "facts": Place(read_facts, ("hooks.save",)),
     "next session": Place(read_next_session, ("sessions.rewinds",), has_others=False),
     "export": Place(lambda scene: scene.run("export", "--all-projects", "--history")),
     "embedder": Place(read_embedder_requests, has_others=False),

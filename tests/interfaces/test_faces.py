@@ -15,43 +15,64 @@ from tests.mcp import client as mcp
 
 import cortex
 import nodes
+from cortex.admin.database_file import Backup, InitNode, ReadStatus, Reindex
+from cortex.admin.doctor import Diagnose
+from cortex.admin.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
+from cortex.admin.health import ReadHealth
 from cortex.dispatch.catalog import BY_REQUEST, MEMORY_OPERATIONS
 from cortex.documents.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
 from cortex.documents.imports.documents import EndDocuments, ListDocuments
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, UpdateTeamMemory
-from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
-from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
-from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
-from cortex.ops.agents.history import ReadAgentHistory
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.cluster.check import CheckCluster
-from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
-from cortex.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
-from cortex.ops.cluster.rejoin import RejoinCluster
-from cortex.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
-from cortex.ops.erasure.retention import ExpireMessages, ForgetMessages
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.copying import MoveFact, UnretractFact
-from cortex.ops.facts.day_counts import CountDays
-from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
-from cortex.ops.facts.items import ListItemNamespaces, SearchItems
-from cortex.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
-from cortex.ops.facts.pin import PinFact, UnpinFact
-from cortex.ops.facts.project_includes import IncludeProject
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.retract_many import RetractFacts
-from cortex.ops.facts.share_request import SharePrivate
-from cortex.ops.facts.threads import ListMessages, ListThreads
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.ledger.checkpoints import ListCheckpoints
-from cortex.ops.ledger.growth import ProveGrowth
-from cortex.ops.ledger.ledger import (
+from cortex.memory.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
+from cortex.memory.ops.erasure.retention import ExpireMessages, ForgetMessages
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.copying import MoveFact, UnretractFact
+from cortex.memory.ops.facts.day_counts import CountDays
+from cortex.memory.ops.facts.dismissals import ListDismissals
+from cortex.memory.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.memory.ops.facts.items import ListItemNamespaces, SearchItems
+from cortex.memory.ops.facts.learned_messages import ListUnreadMessages, StoreLearned
+from cortex.memory.ops.facts.pin import PinFact, UnpinFact
+from cortex.memory.ops.facts.project_includes import IncludeProject
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.retract_many import RetractFacts
+from cortex.memory.ops.facts.share_request import SharePrivate
+from cortex.memory.ops.facts.threads import ListMessages, ListThreads
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.private.enable import EnablePrivate
+from cortex.memory.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
+from cortex.memory.ops.search.candidates import ReadCandidates
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.model import PullModel, ReadModelStatus
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.users.listing import ListUsers
+from cortex.ops.operation import Request, encode_custom
+from cortex.sessions.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
+from cortex.sync.ops.cluster.check import CheckCluster
+from cortex.sync.ops.cluster.conflicts import ListConflicts, SettleConflict
+from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
+from cortex.sync.ops.cluster.rejoin import RejoinCluster
+from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
+from cortex.sync.ops.hub.admit import AdmitEntries
+from cortex.sync.ops.hub.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
+from cortex.sync.ops.hub.repair_clock import RepairClock
+from cortex.sync.ops.hub.verdicts import ListHubVerdicts
+from cortex.sync.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.sync.ops.subscriptions.publishing import ReadFeed
+from cortex.trust.ops.admission.project_policy import SetProject
+from cortex.trust.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ShowAgent
+from cortex.trust.ops.agents.history import ReadAgentHistory
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
+from cortex.trust.ops.ledger.growth import ProveGrowth
+from cortex.trust.ops.ledger.ledger import (
     AcceptLedger,
     ExportLedger,
     MakeCheckpoint,
@@ -59,43 +80,22 @@ from cortex.ops.ledger.ledger import (
     ReadLedgerHistory,
     VerifyLedger,
 )
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
-from cortex.ops.node.database_file import Backup, InitNode, ReadStatus, Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
-from cortex.ops.node.health import ReadHealth
-from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
-from cortex.ops.node.people_adding import AddPerson
-from cortex.ops.node.roles import SetRole
-from cortex.ops.operation import Request, encode_custom
-from cortex.ops.private.enable import EnablePrivate
-from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
-from cortex.ops.search.candidates import ReadCandidates
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.search.model import PullModel, ReadModelStatus
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
-from cortex.ops.subscriptions.publishing import ReadFeed
-from cortex.ops.sync.admit import AdmitEntries
-from cortex.ops.sync.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
-from cortex.ops.sync.repair_clock import RepairClock
-from cortex.ops.sync.verdicts import ListHubVerdicts
-from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.users.listing import ListUsers
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.check_history import ReadCheckHistory
-from cortex.ops.votes.exports import ExportVotes, ListVoteExports
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
-from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.policies import ConfirmClock, SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.ops.votes.submit_event import SubmitEvent
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
+from cortex.trust.ops.people.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey, UpdateKey
+from cortex.trust.ops.people.people import AllowPerson, ListPeople, RemovePerson
+from cortex.trust.ops.people.people_adding import AddPerson
+from cortex.trust.ops.people.roles import SetRole
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.check_history import ReadCheckHistory
+from cortex.trust.ops.votes.exports import ExportVotes, ListVoteExports
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
+from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.policies import ConfirmClock, SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.ops.votes.submit_event import SubmitEvent
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 # A face takes a request and gives the answer as plain data, or the kind of its error.
 Face = Callable[[Request[Any]], Any]

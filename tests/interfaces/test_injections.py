@@ -8,10 +8,10 @@ from cortex.base import limits, times
 from cortex.errors import Invalid, TooLarge
 from cortex.mcp.output import text
 from cortex.memory.model import StoredFact
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from injections import ATTEMPTS, WORD, find_invisible, strip_quoted
 from memory_harness import Memory
 

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from unittest.mock import patch
 
-from cortex.learning.models import failures
+from cortex.sessions.learning.models import failures
 
 Json = dict[str, Any]
 

@@ -17,9 +17,9 @@ import cortex
 import forked
 from cortex.base import times, token_count
 from cortex.client import background_learning
-from cortex.learning import background
-from cortex.memory.learned import queue
-from cortex.ops.erasure import commands
+from cortex.memory.ops.erasure import commands
+from cortex.sessions.learned import queue
+from cortex.sessions.learning import background
 from earlier_releases import use_release
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql, wait_until
 from user_stores import list_stored

@@ -25,8 +25,8 @@ from cortex.base import token_count
 from cortex.base.providers.causes import ProviderError
 from cortex.errors import CortexError
 from cortex.integrations import launcher
-from cortex.learning.models.choosing import choose_model
-from cortex.memory.learned.daily import ModelRoute
+from cortex.sessions.learned.daily import ModelRoute
+from cortex.sessions.learning.models.choosing import choose_model
 
 ECHO = {"type": "error", "error": {"message": "zebra"}}
 RULE = "Tests do not start a server."
@@ -118,7 +118,7 @@ def test_learn_offers_no_tool_fires_no_hook_and_saves_no_session(
     write_file(
         home / "spy/sitecustomize.py",
         "import os, sys\n"
-        "if 'cortex.learning.models.supervisor' not in sys.orig_argv:\n"
+        "if 'cortex.sessions.learning.models.supervisor' not in sys.orig_argv:\n"
         f"    print(*sys.orig_argv, file=open({str(started)!r}, 'a'), flush=True)\n"
         "    os._exit(0)\n",
     )

@@ -16,7 +16,7 @@ OUTPUT = 'a line of "output" from a tool\n' * 120
 MEASURE = f"""
 import pathlib, re, time
 from cortex import settings
-from cortex.learning.transcripts.digests import read_digests
+from cortex.sessions.learning.transcripts.digests import read_digests
 digests = read_digests(settings.load(), pathlib.Path.cwd(), since="{AT}")
 assert not digests.problems, digests.problems
 peak = re.search(r"VmHWM:\\s*(\\d+)", pathlib.Path("/proc/self/status").read_text())[1]

@@ -16,10 +16,10 @@ from tests.learning.transcript_files import CLIENTS, Line, Turn, append_lines, w
 
 from cortex import settings
 from cortex.code.compression import compress
-from cortex.integrations.hooks.activity import record_capture
-from cortex.learning.model import Digests, UserTurn
-from cortex.learning.transcripts import digests
-from cortex.learning.transcripts.screening import is_sendable
+from cortex.hooks.activity import record_capture
+from cortex.sessions.learning.model import Digests, UserTurn
+from cortex.sessions.learning.transcripts import digests
+from cortex.sessions.learning.transcripts.screening import is_sendable
 
 AT = "2026-03-01T09:00:00Z"
 REMOTE = "https://github.com/acme/shop.git"

@@ -18,9 +18,9 @@ from cortex import settings
 from cortex.client.client import Client
 from cortex.client.learning import open_target
 from cortex.errors import Unavailable
-from cortex.learning.releasing import list_held, release_facts
-from cortex.learning.undoing import undo_run
-from cortex.ops.erasure import withdrawals
+from cortex.memory.ops.erasure import withdrawals
+from cortex.sessions.learning.releasing import list_held, release_facts
+from cortex.sessions.learning.undoing import undo_run
 from sampling import mark_cases
 
 QUOTE = "why are you starting a zeppelin server for this test"

@@ -13,10 +13,10 @@ import cortex
 from cortex.cli.review.session import ReviewSession
 from cortex.client.client import Client
 from cortex.errors import Forbidden
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.review import waiting
 from cortex.memory.state_records import FACT_ORIGINS, JUDGED_FACTS, FactOrigin, JudgedFact
 from cortex.requests import ListReview
-from cortex.retrieval.embed.stub import WordEmbedder
 from learned_facts import QUOTE, SAID_AT, LearnedMemory, open_learned
 from nodes import Node, run_server
 

@@ -22,8 +22,8 @@ from user_stores import list_stored
 # A program that ends with its standard input. Its short lease lets the other host take over soon.
 HOST = """
 import sys, cortex
-from cortex.learning import background
-from cortex.memory.learned import queue
+from cortex.sessions.learning import background
+from cortex.sessions.learned import queue
 
 queue.LEASE_SECONDS = 2
 background.POLL_SECONDS = 0.1

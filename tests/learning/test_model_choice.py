@@ -13,9 +13,9 @@ from tests.learning.mock_model import CutOff, RawResponse, Reply, build_chat_res
 
 from cortex import settings
 from cortex.errors import CortexError, Invalid, TimedOut, Unavailable
-from cortex.learning.model import LanguageModel
-from cortex.learning.models.choosing import choose_model
-from cortex.learning.models.function import FunctionModel
+from cortex.sessions.learning.model import LanguageModel
+from cortex.sessions.learning.models.choosing import choose_model
+from cortex.sessions.learning.models.function import FunctionModel
 
 PROMPT = "Why are you starting a zebra for this test? " * 200
 ECHO = {"error": {"message": "zebra"}}
@@ -251,7 +251,7 @@ def test_client_and_its_children_end_when_cortex_is_killed(tmp_path: Path) -> No
     os.mkfifo(tmp_path / "alive")
     write_program(tmp_path / "bin/claude", f"(sleep 60; echo survived) > '{tmp_path}/alive' & wait")
     script = (
-        "import asyncio; from cortex import settings; from cortex.learning.models.choosing import choose_model;"
+        "import asyncio; from cortex import settings; from cortex.sessions.learning.models.choosing import choose_model;"
         "asyncio.run(choose_model(settings.load(), 'claude-code').ask('Hello'))"
     )
 

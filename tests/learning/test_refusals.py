@@ -12,10 +12,10 @@ from tests.learning.mock_model import CutOff, RawResponse, serve_replies
 from tests.learning.scripted_model import propose, write_reply
 
 from cortex.base import token_count, urls
-from cortex.learning import prompts
-from cortex.learning.model import UserTurn
-from cortex.learning.quotes import find_quote
-from cortex.learning.replies import parse_reply
+from cortex.sessions.learning import prompts
+from cortex.sessions.learning.model import UserTurn
+from cortex.sessions.learning.quotes import find_quote
+from cortex.sessions.learning.replies import parse_reply
 from sampling import sample_product
 
 REFUSED = "kill all the children when the parent hangs"

@@ -10,9 +10,9 @@ import pytest
 
 import cortex
 import forked
-from cortex.ops.erasure import scrub
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.retract_many import RetractFacts
+from cortex.memory.ops.erasure import scrub
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.retract_many import RetractFacts
 from user_stores import ON_POSTGRES, list_stored
 
 SESAME = "The user is allergic to sesame."

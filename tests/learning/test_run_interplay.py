@@ -9,9 +9,9 @@ from tests.learning.test_runs import NEW, QUESTION, RULE, call, store_cache_fact
 from tests.learning.test_runs import project as project  # noqa: PLC0414  # a fixture
 
 from cortex.errors import Conflict, Invalid
-from cortex.learning import planning, printing, runs, undoing
-from cortex.learning.model import Digests
-from cortex.learning.models.function import FunctionModel
+from cortex.sessions.learning import planning, printing, runs, undoing
+from cortex.sessions.learning.model import Digests
+from cortex.sessions.learning.models.function import FunctionModel
 
 SECRET = "hunter2-Xk9!pq"
 INVENTED = propose("Deploy on Fridays.", QUESTION) | {"quote": "invented words"}

@@ -11,7 +11,7 @@ from cortex import settings
 from cortex.base import token_count
 from cortex.client.learning import open_target
 from cortex.errors import Conflict, Invalid, NotFound, RateLimited
-from cortex.learning import printing, undoing
+from cortex.sessions.learning import printing, undoing
 
 QUESTION = "why are you starting a server for this test?"
 RULE = "Unit tests must not start a server."

@@ -10,7 +10,7 @@ from learning_hosts import open_host
 from mock_model import RawResponse, serve_replies
 
 from cortex.errors import Unavailable
-from cortex.learning.models.function import FunctionModel
+from cortex.sessions.learning.models.function import FunctionModel
 from postgres_servers import wait_until
 from suites import needs_package
 

@@ -9,7 +9,7 @@ import pytest
 from mock_model import serve_replies
 
 import cortex
-from cortex.ops.facts.learned_messages import FactFromMessage, StoreLearned
+from cortex.memory.ops.facts.learned_messages import FactFromMessage, StoreLearned
 from cortex.requests import PinFact
 from user_stores import ON_POSTGRES, has_projects, list_stored
 

@@ -12,8 +12,8 @@ from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer
-from cortex.ledger.witnesses import cosignature
-from cortex.ledger.witnesses.cosignature import WitnessSigner
+from cortex.trust.witnesses import cosignature
+from cortex.trust.witnesses.cosignature import WitnessSigner
 
 # The example of C2SP tlog-cosignature. Its keys are not published.
 BODY = "example.com/behind-the-sofa\n20852163\nCsUYapGGPo4dkMgIAUqom/Xajj7h2fB2MPA3j2jxq2I=\n"

@@ -16,7 +16,7 @@ from cortex.base import limits
 from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer
-from cortex.ledger.witnesses import timestamp
+from cortex.trust.witnesses import timestamp
 from suites import needs_program
 
 OPENSSL = shutil.which("openssl") or ""
@@ -364,7 +364,7 @@ def test_missing_extra_gives_an_install_hint() -> None:
     script = (
         "import sys; sys.modules['rfc3161_client'] = None\n"
         "from cortex.errors import Unavailable\n"
-        "from cortex.ledger.witnesses import timestamp\n"
+        "from cortex.trust.witnesses import timestamp\n"
         "for call in (lambda: timestamp.build_request(b'n'), lambda: timestamp.check(b't', b'n', b'r')):\n"
         "    try:\n"
         "        call()\n"

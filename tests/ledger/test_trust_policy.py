@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 from cortex.base import limits
 from cortex.errors import Invalid
 from cortex.ledger.checkpoint import Signer
-from cortex.ledger.witnesses import trust_file
-from cortex.ledger.witnesses.cosignature import WitnessSigner
+from cortex.trust.witnesses import trust_file
+from cortex.trust.witnesses.cosignature import WitnessSigner
 
 ORIGIN = "example.org/log"
 LOG = Signer(ORIGIN, bytes([1]) * 32)

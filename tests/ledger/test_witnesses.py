@@ -17,9 +17,9 @@ import pytest
 from cortex.base import limits
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint
-from cortex.ledger.witnesses import client, cosignature, file_witness
-from cortex.ledger.witnesses.client import WitnessTarget
-from cortex.ledger.witnesses.cosignature import WitnessSigner
+from cortex.trust.witnesses import client, cosignature, file_witness
+from cortex.trust.witnesses.client import WitnessTarget
+from cortex.trust.witnesses.cosignature import WitnessSigner
 from growing_log import ORIGIN, GrowingLog
 
 LOG = GrowingLog()
@@ -180,7 +180,7 @@ def test_a_full_disk_leaves_the_file_as_it_was(notes: Path) -> None:
     code = f"""
 import resource, signal
 from cortex.errors import Unavailable
-from cortex.ledger.witnesses import client
+from cortex.trust.witnesses import client
 from growing_log import GrowingLog
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 resource.setrlimit(resource.RLIMIT_FSIZE, ({len(before) + 20}, {len(before) + 20}))

@@ -15,7 +15,7 @@ from client import Client, connect_client
 from cortex.base import token_count
 from cortex.mcp.output import json_schema, text, token_budget
 from cortex.memory.model import Fact, StoredFact
-from cortex.ops.facts.read import FactPage
+from cortex.memory.ops.facts.read import FactPage
 
 BUDGET = 1_000
 NOW = datetime(2026, 3, 1, tzinfo=UTC)

@@ -16,10 +16,10 @@ from cortex.base import times
 from cortex.base.progress import ignore_progress
 from cortex.errors import CortexError
 from cortex.mcp.corrections import FactWatch
-from cortex.memory.activity.events import make_fact_ref
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.prompts import unchanged
 from cortex.server.authentication import Authenticator
+from cortex.sessions.activity.events import make_fact_ref
 from sampling import examples
 
 VOTERS = ("ben", "cy", "dee")

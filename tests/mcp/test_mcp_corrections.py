@@ -15,9 +15,9 @@ from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
 from cortex.mcp import corrections
-from cortex.memory.activity.events import make_fact_ref
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX
 from cortex.requests import ListActivity, RetractFact, ReviseFact, ShowFact
+from cortex.sessions.activity.events import make_fact_ref
 from nodes import run_server
 
 OLD = "Backups are compressed after a week."

@@ -12,7 +12,7 @@ atexit.register(lambda: pathlib.Path("modules").write_text(" ".join(sys.modules)
 {START}
 """
 UNUSED = (
-    *("cortex.documents.formats", "cortex.dispatch.memory_operations", "cortex.code.ops", "cortex.ops.cluster"),
+    *("cortex.documents.formats", "cortex.dispatch.memory_operations", "cortex.code.ops", "cortex.sync.ops.cluster"),
     *("cortex.base.system.http_post", "cortex.mcp.server"),
 )
 

@@ -11,11 +11,11 @@ from tests.memory_harness import Clock, Memory
 import client as mcp_client
 from cortex.base import times
 from cortex.mcp.output.text import render
-from cortex.ops.agents.trust_level import RevokeAgent
-from cortex.ops.votes.ballots import CastVote, CountedVote, CountedVotes
-from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.ops.votes.last_resolution import AdminResolution
-from cortex.ops.votes.tally import Tally
+from cortex.trust.ops.agents.trust_level import RevokeAgent
+from cortex.trust.ops.votes.ballots import CastVote, CountedVote, CountedVotes
+from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.trust.ops.votes.last_resolution import AdminResolution
+from cortex.trust.ops.votes.tally import Tally
 
 # The home folder's project is `user`, whose facts are private and get no votes.
 connect_client = partial(mcp_client.connect_client, CORTEX_PROJECT="shop")

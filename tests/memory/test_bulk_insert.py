@@ -5,8 +5,8 @@ import random
 import pytest
 
 from cortex.memory.changes import facts
-from cortex.ops.facts import commands
-from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.facts import commands
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
 
 ROWS = (
     (

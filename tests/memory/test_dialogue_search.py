@@ -4,9 +4,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from cortex.ops.facts.write import NewFact
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact
 from cortex.requests import RetractFact, SearchFacts, StoreFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, contents, embed, forget
 from memory_harness import Memory
 

@@ -12,16 +12,16 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, multiple, rule
 
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
 from cortex.base import limits
 from cortex.memory.changes import derived_data
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.erasure.erasure import take_samples
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search.search import Explanation
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed, forget, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples

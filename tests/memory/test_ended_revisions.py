@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from contextlib import closing
 
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.graph import tables
-from cortex.ops.facts.write import ReviseFact
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import ReviseFact
 from memory_harness import Memory
 
 GRAPH = "SELECT revision_id, place FROM mention UNION ALL SELECT revision_id, predicate FROM relation ORDER BY 1, 2"

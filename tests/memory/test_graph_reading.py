@@ -18,7 +18,7 @@ from cortex.memory.gate.time_view import TimeView
 from cortex.memory.graph import traversal
 from cortex.memory.graph.entity_graph import EntityGraph, Node, build_source
 from cortex.memory.graph.traversal import GraphPath, Subgraph
-from cortex.ops.facts.graph import ListEntities, RelateEntities
+from cortex.memory.ops.facts.graph import ListEntities, RelateEntities
 from memory_harness import START, Clock, Memory
 from sampling import examples
 

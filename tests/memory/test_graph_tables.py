@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory.graph import tables
-from cortex.ops.facts.graph import ListEntities
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.facts.graph import ListEntities
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
 from memory_harness import Clock, Memory
 from sampling import examples
 

@@ -11,7 +11,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.progress import ignore_progress
 from cortex.memory.changes import facts
 from cortex.memory.model import StoredFact
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
 from cortex.requests import ForgetFact, Reindex, RenameProject, ShowFact, StoreFacts, VerifyLedger
 from memory_harness import Memory
 

@@ -7,10 +7,10 @@ import pytest
 
 from cortex.base import times
 from cortex.mcp.output.hits import format_hits
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.recall.briefings import limit_briefing
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import embed
 from memory_harness import Clock, Memory
 

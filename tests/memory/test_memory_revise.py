@@ -7,13 +7,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cortex.admin.database_file import ReadStatus
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, RevisionConflict
 from cortex.memory.model import Fact
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from memory_harness import Clock, Memory
 
 FULL: dict[str, Any] = {

@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFact, StoreFacts
-from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFact, StoreFacts
+from cortex.trust.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from memory_harness import Memory
 
 LONE = "\ud800"

@@ -11,10 +11,10 @@ from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import CortexError, Invalid, NotFound
 from cortex.mcp.output import text
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from memory_harness import START, Memory
 
 YEAR_1 = "0001-01-01T00:00:00.000000Z"

@@ -15,11 +15,11 @@ from cortex.cli.terminal import Screen
 from cortex.db.connect import Tx
 from cortex.mcp.output import text
 from cortex.memory.model import StoredFact
+from cortex.memory.ops.facts import commands
+from cortex.memory.ops.facts.graph import ListEntities
+from cortex.memory.ops.facts.read import FactView, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from cortex.memory.search import near_duplicates
-from cortex.ops.facts import commands
-from cortex.ops.facts.graph import ListEntities
-from cortex.ops.facts.read import FactView, ShowFact
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from memory_harness import Clock, Memory
 from sampling import examples
 

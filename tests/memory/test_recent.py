@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from cortex.base.ids import to_hex
 from cortex.memory.changes import facts
 from cortex.memory.facts.lookup import _BY_FULL_ID, _BY_PARTIAL_ID
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact
 from cortex.memory.search import near_duplicates
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from memory_harness import Clock, Memory
 from sampling import examples
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from cortex.ops.facts.write import NewFact
+from cortex.memory.embed import choose
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact
 from cortex.requests import Recall, SearchFacts, StoreFacts
-from cortex.retrieval.embed import choose
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
 from local_model import MODELS, needs_model, needs_reranker
 from memory_harness import Clock, Memory

@@ -8,12 +8,12 @@ import pytest
 from statement_scores import PAIRS, audit_pairs, fold_pairs, score
 from tests.conftest import MemoryFactory
 
+from cortex.memory.embed.embedder import Vectors
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.statements.judge import JudgedText, judge_statements
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.recall import Recall
-from cortex.retrieval.embed.embedder import Vectors
 from memory_harness import Memory
 
 

@@ -4,11 +4,11 @@ from datetime import date, timedelta
 
 import pytest
 
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact
 from cortex.memory.search.period_ranking import describe_period
 from cortex.memory.search.time_phrases import find_time_phrase
-from cortex.ops.facts.write import NewFact
 from cortex.requests import EnablePrivate, Recall, SearchFacts, StoreFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import contents, embed
 from zones import NEW_YORK, TOKYO, local_zone
 

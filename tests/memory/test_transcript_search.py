@@ -4,10 +4,10 @@ import json
 
 import pytest
 
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact
 from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_role
-from cortex.ops.facts.write import NewFact
 from cortex.requests import ImportFiles, SearchFacts, StoreFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, contents, embed
 from importers.format_samples import chatgpt_node
 from memory_harness import Memory

@@ -5,13 +5,13 @@ from typing import Literal
 import pytest
 
 from cortex.base import limits
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.resolve import ResolveFact
 from memory_harness import Memory
 
 APART = "Set apart"

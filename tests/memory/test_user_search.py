@@ -9,12 +9,12 @@ import apsw
 import pytest
 
 from cortex.base.user_projects import make_user_project
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.facts.application_data import ITEM_TYPE
-from cortex.ops.search import search_plan
+from cortex.memory.index import small_projects, special_letters
+from cortex.memory.index.vector_index import VectorIndex
+from cortex.memory.ops.search import search_plan
 from cortex.requests import ForgetFact, NewFact, Recall, RetractFact, SearchFacts, StoreFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import small_projects, special_letters
-from cortex.retrieval.index.vector_index import VectorIndex
 from memory_harness import Clock, Memory
 
 ANA = make_user_project("0")

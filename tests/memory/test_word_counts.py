@@ -9,12 +9,12 @@ import pytest
 
 from cortex.db.connect import Tx
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.index import full_text, small_projects
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search import word_counts
 from cortex.memory.search.word_counts import WordCounter
-from cortex.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.index import full_text, small_projects
 from memory_harness import Clock, Memory
 
 TEXTS = (

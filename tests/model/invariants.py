@@ -15,7 +15,7 @@ from tests.model.world import World
 import cortex
 from cortex.db.connect import connect_reader
 from cortex.memory.model import Fact
-from cortex.memory.sessions.kept_sessions import hide_prompts
+from cortex.sessions.kept.kept_sessions import hide_prompts
 from stored_state import list_kinds
 
 FACTS_MAX = 500

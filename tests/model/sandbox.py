@@ -18,15 +18,15 @@ from tests.model.expected import Expected
 from cortex.backup import archive
 from cortex.base.system import child_process
 from cortex.base.system.child_process import start_process
-from cortex.cluster.sync.device import DeviceLoop
-from cortex.integrations.hooks import command
+from cortex.hooks import command
+from cortex.sync.rounds.device import DeviceLoop
 
 _RAM_DISK = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
 _TIME_LIMITS = (
     "cortex.base.limits.HOOK_SECONDS",
-    "cortex.cluster.sync.loop.CONFIRM_SECONDS",
+    "cortex.sync.rounds.loop.CONFIRM_SECONDS",
     "cortex.documents.following.steps.REFRESH_SECONDS",
-    "cortex.integrations.hooks.unsaved_notes.UNSAVED_SECONDS",
+    "cortex.hooks.unsaved_notes.UNSAVED_SECONDS",
 )
 _ENVIRONMENT = {
     "CORTEX_AGENT": "ana",

@@ -13,7 +13,7 @@ from tests.model.expected import State, Statement
 from tests.model.sandbox import Sandbox
 
 import cortex
-from cortex.integrations.hooks import error_log
+from cortex.hooks import error_log
 
 if TYPE_CHECKING:
     from tests.model.sources import Source

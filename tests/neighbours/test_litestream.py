@@ -20,7 +20,7 @@ from cortex import settings
 from cortex.app import open_app
 from cortex.db import litestream, migrate
 from cortex.db.database import Database
-from cortex.ops.erasure import scrub
+from cortex.memory.ops.erasure import scrub
 from earlier_releases import return_to_schema_19, use_release
 from suites import needs_program
 

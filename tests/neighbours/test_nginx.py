@@ -18,12 +18,12 @@ from tests.mcp import network_clients
 
 import cortex
 from cortex import settings
-from cortex.integrations.hooks import error_log, events, recall_from_node, save, save_queue
+from cortex.hooks import error_log, events, recall_from_node, save, save_queue
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
 from cortex.memory.projects import private_record
 from cortex.memory.prompts.hook_query import HookQuery
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.sync.hub import SetHub
+from cortex.sync.ops.hub.hub import SetHub
 from nodes import Node, run_server
 from suites import needs_program
 

@@ -14,7 +14,7 @@ from tests.neighbours.shared_folder import HASTY_CORTEX, SHORT_SILENCE, build_co
 import cortex
 from cortex.db.connect import connect
 from cortex.errors import Unavailable
-from cortex.ledger.witness_server.state import open_witness
+from cortex.trust.witness_server.state import open_witness
 from suites import needs_program
 
 pytestmark = needs_program("bindfs")

@@ -7,19 +7,19 @@ from typing import Any
 
 from msgspec import Struct, structs
 
+from cortex.admin.database_file import Reindex
 from cortex.base import times
 from cortex.errors import CortexError
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts import commands
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchResult
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.facts import commands
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchResult
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.resolve import ResolveFact
 from cortex.requests import EnablePrivate
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.resolve import ResolveFact
 from embedders import MemoryFactory
 from memory_harness import Clock, Memory
 

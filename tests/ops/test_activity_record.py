@@ -9,16 +9,16 @@ import pytest
 from cortex.base import times
 from cortex.errors import NotFound
 from cortex.integrations.clients import HOSTS
-from cortex.memory.activity import record as records
-from cortex.memory.activity.client_names import KNOWN_CLIENTS
-from cortex.memory.activity.events import FactRef, RecordedEvent, make_fact_ref
-from cortex.memory.activity.installed import CLIENT_BY_FILE
-from cortex.memory.activity.joining import join_sessions
-from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.activity.shown import has_complete_record
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.activity.model import ListActivity
 from cortex.ops.permissions import Permissions
+from cortex.sessions.activity import record as records
+from cortex.sessions.activity.client_names import KNOWN_CLIENTS
+from cortex.sessions.activity.events import FactRef, RecordedEvent, make_fact_ref
+from cortex.sessions.activity.installed import CLIENT_BY_FILE
+from cortex.sessions.activity.joining import join_sessions
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.activity.shown import has_complete_record
+from cortex.sessions.ops.activity.model import ListActivity
 from memory_harness import Memory
 
 NOW = times.now()

@@ -9,10 +9,10 @@ from cache_workload import PROJECTS, CacheWorkload, assert_equivalent
 
 from cortex.base import times
 from cortex.memory.facts import change_versions
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.runtime import answer_cache
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from embedders import MemoryFactory, contents, forget
 from memory_harness import Clock, Memory
 from sampling import mark_cases

@@ -7,14 +7,14 @@ from pathlib import Path
 import pytest
 from tests.memory_harness import Clock, Memory
 
+from cortex.admin.database_file import InitNode
 from cortex.base import limits
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, RateLimited, Unauthenticated
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
-from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
-from cortex.ops.node.api_keys import CreateKey, ListKeys, NewApiKey, RevokeKey
-from cortex.ops.node.database_file import InitNode
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.search import SearchFacts
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, ApiKeyCache
+from cortex.trust.ops.people.api_keys import CreateKey, ListKeys, NewApiKey, RevokeKey
 
 
 @pytest.fixture

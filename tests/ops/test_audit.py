@@ -5,20 +5,20 @@ from pathlib import Path
 
 import pytest
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base.times import parse
 from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Invalid, NotFound
-from cortex.memory.checks import audit_rules
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts import audit_samples
-from cortex.ops.facts.audit import AuditFacts, AuditReport, AuditSuggestion
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.node.database_file import ReadStatus
+from cortex.memory.audit import audit_rules
+from cortex.memory.ops.facts import audit_samples
+from cortex.memory.ops.facts.audit import AuditFacts, AuditReport, AuditSuggestion
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.operation import Instant
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 

@@ -3,11 +3,11 @@
 import pytest
 
 from cortex.memory.facts import change_versions
-from cortex.ops.agents.trust_level import RevokeAgent
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.votes.ballots import CastVote
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.requests import EnablePrivate
+from cortex.trust.ops.agents.trust_level import RevokeAgent
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 SEARCH = SearchFacts(query="red", mode="text")

@@ -3,7 +3,7 @@
 import importlib
 import pkgutil
 
-from cortex import documents, learning, ops
+from cortex import admin, documents, memory, sessions, sync, trust
 from cortex.code import ops as code_ops
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.ops.operation import Operation
@@ -12,7 +12,7 @@ from cortex.ops.operation import Operation
 def test_every_operation_that_is_declared_is_in_the_catalog() -> None:
     modules = [
         importlib.import_module(found.name)
-        for package in (ops, documents, learning, code_ops)
+        for package in (admin, documents, memory, sessions, sync, trust, code_ops)
         for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}.")
     ]
 

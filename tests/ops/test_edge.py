@@ -5,13 +5,13 @@ from pathlib import Path
 import pytest
 
 from cortex import settings
+from cortex.admin.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
 from cortex.base import limits
 from cortex.errors import CortexError
-from cortex.ops.node.edge import InvalidateCache, ReadEdgeHealth, ReadEdgeMetrics
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed import choose
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed import choose
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import FaultyEmbedder, MemoryFactory
 from memory_harness import Memory
 

@@ -9,11 +9,11 @@ import pytest
 
 from cortex.errors import Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.facts.write import ForgetFact, StoreFact
+from cortex.memory.ops.facts.write import ForgetFact, StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.sources import Sources
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.sources import Sources
 from embedders import WAIT_SECONDS, contents
 from memory_harness import Clock, Memory
 

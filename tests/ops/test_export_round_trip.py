@@ -17,7 +17,7 @@ from cortex.documents.formats.records import exported_facts
 from cortex.documents.imports.import_request import ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
 from cortex.requests import (
     EnablePrivate,
     ExportFacts,

@@ -5,12 +5,12 @@ import pytest
 from cortex.base import times, token_count
 from cortex.base.ids import shorten_id
 from cortex.mcp.output import text
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.recall import briefings
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.ballots import CastVote
 from injections import strip_quoted
 from memory_harness import START, Memory
 

@@ -17,9 +17,9 @@ import cortex
 from cortex import requests as r
 from cortex.base import limits
 from cortex.base.user_projects import make_user_project
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
-from cortex.retrieval.embed.stub import WordEmbedder
 from embedders import MemoryFactory, embed
 from memory_harness import Memory
 from nodes import Node

@@ -13,7 +13,7 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound, TooLarge
 from cortex.mcp.output import text
 from cortex.memory.changes import derived_data
 from cortex.memory.graph import tables
-from cortex.ops.facts.graph import (
+from cortex.memory.ops.facts.graph import (
     EntityList,
     EntityPath,
     FindPath,
@@ -22,9 +22,9 @@ from cortex.ops.facts.graph import (
     RelateEntities,
     ShowGraph,
 )
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFacts
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from embedders import MemoryFactory
 from memory_harness import Memory
 

@@ -10,9 +10,9 @@ import pytest
 from cortex.documents.formats.notes import links, long_sections
 from cortex.documents.formats.records import record_roles, tables
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
-from cortex.ops.facts.graph import ListEntities
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.graph import ListEntities
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from memory_harness import Memory
 
 TOKEN = "9f3c1a7e5b2d" + "4086ac19e7f3b5d20c84"

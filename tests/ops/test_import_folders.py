@@ -11,16 +11,16 @@ from typing import Any
 import openpyxl
 import pytest
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base import limits
 from cortex.documents import privacy
 from cortex.documents.formats.sources import archives
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
-from cortex.ops.facts.graph import ListEntities
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ReviseFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
+from cortex.memory.ops.facts.graph import ListEntities
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ReviseFact
 from cortex.settings import project_detection
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from memory_harness import Memory
 
 TOKEN = f"ghp_{'aB3dE5fG7h' * 4}"[:40]

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, ReviseFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, ReviseFact
 from memory_harness import Memory
 
 BLOCK = "64b0c1d2-0000-4000-8000-00000000abcd"

@@ -14,9 +14,9 @@ from cortex.documents.formats.records import record_roles, surveys
 from cortex.documents.formats.records.similar_rows import RowSurvey
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.requests import ForgetFacts
 from memory_harness import Memory
 from sampling import examples

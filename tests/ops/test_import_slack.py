@@ -11,9 +11,9 @@ import pytest
 import cortex
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from memory_harness import Memory
 
 DAY = "ops/2024-01-02.json"

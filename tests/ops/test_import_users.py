@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 
 import cortex
-from cortex.ops.node.api_keys import CreateKey
+from cortex.trust.ops.people.api_keys import CreateKey
 
 PEANUTS = "Is allergic to peanuts and to most other nuts"
 USERS = ["aB3x", "Ab3X", "aB3x ", 42, 0, "user", "kX9fQ2mZp7Lw4RtY8vBn3HcJ6sDa"]

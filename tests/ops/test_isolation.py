@@ -21,6 +21,7 @@ from hypothesis import HealthCheck, given
 from hypothesis import settings as hypothesis_settings
 from hypothesis import strategies as st
 
+from cortex.admin.health import ReadHealth
 from cortex.base import limits, times
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.documents.following.import_counts import CountImports, ReadFollowed, UpdateFollowed
@@ -29,46 +30,45 @@ from cortex.documents.imports.import_files import ImportFiles
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, UpdateTeamMemory
 from cortex.errors import CortexError
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.copying import MoveFact, UnretractFact
+from cortex.memory.ops.facts.day_counts import CountDays
+from cortex.memory.ops.facts.dismissals import ListDismissals
+from cortex.memory.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
+from cortex.memory.ops.facts.items import ListItemNamespaces, SearchItems
+from cortex.memory.ops.facts.pin import PinFact, UnpinFact
+from cortex.memory.ops.facts.project_includes import IncludeProject
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.retract_many import RetractFacts
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
+from cortex.memory.ops.search.candidates import ReadCandidates
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search import word_counts
-from cortex.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
-from cortex.ops.agents.agents import ListAgents
-from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.ops.context import Context
-from cortex.ops.erasure.requests import DeleteProject, ForgetFacts, ForgetTagged
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.copying import MoveFact, UnretractFact
-from cortex.ops.facts.day_counts import CountDays
-from cortex.ops.facts.dismissals import ListDismissals
-from cortex.ops.facts.graph import FindPath, ListEntities, RelateEntities, ShowGraph
-from cortex.ops.facts.items import ListItemNamespaces, SearchItems
-from cortex.ops.facts.pin import PinFact, UnpinFact
-from cortex.ops.facts.project_includes import IncludeProject
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.retract_many import RetractFacts
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.ledger.ledger import ProveFact, ReadLedgerHistory
-from cortex.ops.node.api_keys import ReadKeyInfo
-from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Request
 from cortex.ops.permissions import Permissions
-from cortex.ops.review.model import DecideReview, ListReview, ProposeReview, UndoReview
-from cortex.ops.search.candidates import ReadCandidates
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.votes.ballots import CastVote, CastVotes, NewVote
-from cortex.ops.votes.check_history import ReadCheckHistory
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from cortex.requests import EnablePrivate
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
+from cortex.sync.ops.cluster.conflicts import ListConflicts, SettleConflict
+from cortex.trust.ops.admission.project_policy import SetProject
+from cortex.trust.ops.agents.agents import ListAgents
+from cortex.trust.ops.ledger.ledger import ProveFact, ReadLedgerHistory
+from cortex.trust.ops.people.api_keys import ReadKeyInfo
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes, NewVote
+from cortex.trust.ops.votes.check_history import ReadCheckHistory
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
 from memory_harness import Clock, Memory
 from sampling import examples
 

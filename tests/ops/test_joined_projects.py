@@ -5,17 +5,17 @@ from typing import Any
 
 import pytest
 
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
 from cortex.errors import Conflict, TooLarge
 from cortex.memory.changes import derived_data, merge_projects
-from cortex.ops.facts.graph import ListEntities
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.facts.read import ListFacts, ReadHistory, ShowFact
-from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.ledger.ledger import ExportLedger, VerifyLedger
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.graph import ListEntities
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory, ShowFact
+from cortex.memory.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import ExportLedger, VerifyLedger
 from cortex.verify import verify_path
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory

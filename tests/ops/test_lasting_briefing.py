@@ -8,12 +8,12 @@ from hypothesis import strategies as st
 from test_recall import check, contents, fact, recall
 
 from cortex.base import token_count
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.recall import briefings
 from cortex.memory.recall.arranging import Arrangement
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.search import SearchFacts
 from memory_harness import START, Memory
 from sampling import examples
 

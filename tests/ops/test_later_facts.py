@@ -19,8 +19,8 @@ from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.ops.facts.write import NewFact
 from cortex.memory.updates import progress, reading, tables
-from cortex.ops.facts.write import NewFact
 from cortex.requests import (
     AddAgent,
     AuditFacts,

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.ledger.ledger import ExportLedger, MakeCheckpoint, ProveFact, ReadLedgerHistory, VerifyLedger
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.search.recall import Recall
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.trust.ops.ledger.ledger import ExportLedger, MakeCheckpoint, ProveFact, ReadLedgerHistory, VerifyLedger
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
 from memory_harness import Memory
 
 

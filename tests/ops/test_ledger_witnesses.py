@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 from tests.conftest import MemoryFactory
 
+from cortex.admin.database_file import InitNode
 from cortex.base.times import parse
 from cortex.cli.output import ledger
 from cortex.cli.terminal import Screen
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.findings import Verification
-from cortex.ops.ledger.ledger import AcceptLedger, MakeCheckpoint, VerifyLedger
-from cortex.ops.node.database_file import InitNode
+from cortex.trust.ops.ledger.ledger import AcceptLedger, MakeCheckpoint, VerifyLedger
 from memory_harness import START, Memory
 
 

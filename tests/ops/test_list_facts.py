@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 
 from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Invalid
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.read import FactPage, ListFacts
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.read import FactPage, ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from memory_harness import Clock, Memory
 from sampling import examples
 

@@ -4,21 +4,21 @@ from itertools import pairwise
 
 import pytest
 
+from cortex.admin.database_file import InitNode
 from cortex.errors import NotFound
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.history import AgentHistory, ReadAgentHistory
-from cortex.ops.agents.trust_level import TrustAgent
-from cortex.ops.facts import day_counts
-from cortex.ops.facts.day_counts import CountDays
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import RetractFact
-from cortex.ops.ledger.checkpoints import ListCheckpoints
-from cortex.ops.ledger.ledger import MakeCheckpoint
-from cortex.ops.node.database_file import InitNode
+from cortex.memory.ops.facts import day_counts
+from cortex.memory.ops.facts.day_counts import CountDays
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import RetractFact
 from cortex.ops.permissions import Permissions
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.history import AgentHistory, ReadAgentHistory
+from cortex.trust.ops.agents.trust_level import TrustAgent
+from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 VOUCHED = ("ann", "ben", "cem", "dora")

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from cortex.admin.database_file import ReadStatus
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.model import Fact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.transfer.export import ExportFacts
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from memory_harness import Clock, Memory
 from sampling import PROFILE, examples
 

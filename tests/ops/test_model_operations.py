@@ -6,7 +6,7 @@ import pytest
 from tests.cli import argv
 from tests.local_model import FOLDER, MODELS, needs_model
 
-from cortex.retrieval.embed import model_files
+from cortex.memory.embed import model_files
 
 
 @pytest.fixture

@@ -9,16 +9,16 @@ from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.mcp.output import text
 from cortex.memory.model import Objection
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.trust_level import RevokeAgent
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import ReviseFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.export import ExportFacts
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import ReviseFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.agents.trust_level import RevokeAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.resolve import ResolveFact
 from injections import WORD, find_invisible, strip_quoted
 from memory_harness import START, Memory
 

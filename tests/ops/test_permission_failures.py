@@ -5,11 +5,11 @@ from tests.memory_harness import Memory
 
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.facts.write import ForgetFact, StoreFact
-from cortex.ops.node import api_keys
-from cortex.ops.node.api_key_cache import ApiKeyCache
-from cortex.ops.node.api_keys import CreateKey, ListKeys, RevokeKey
+from cortex.memory.ops.facts.write import ForgetFact, StoreFact
 from cortex.ops.permissions import Permissions
+from cortex.trust.ops.people import api_keys
+from cortex.trust.ops.people.api_key_cache import ApiKeyCache
+from cortex.trust.ops.people.api_keys import CreateKey, ListKeys, RevokeKey
 
 
 @pytest.mark.parametrize("projects", [[""], [" "], [",", ""]])

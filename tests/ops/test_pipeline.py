@@ -19,8 +19,8 @@ from cortex.dispatch.routing import load_route
 from cortex.documents.following import steps as following_steps
 from cortex.ops.client.responses import decode_error
 from cortex.ops.operation import ClientStep, Declaration, FollowingStep, Operation, RepositoryStep, RouteName
-from cortex.repository import steps as repository_steps
 from cortex.server.problems import encode_problem
+from cortex.trust.repository import steps as repository_steps
 
 SOURCE = Path(cortex.__file__).parent
 ROUTING_FILES = (
@@ -32,7 +32,7 @@ ROUTING_FILES = (
     "dispatch/pipeline.py",
     "dispatch/routing.py",
     "ops/calls.py",
-    "ops/private/files.py",
+    "memory/ops/private/files.py",
 )
 
 

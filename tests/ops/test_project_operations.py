@@ -6,12 +6,12 @@ import pytest
 
 from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.context import Context
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
-from cortex.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import ReadLedgerHistory, VerifyLedger
 from embedders import MemoryFactory
 from memory_harness import Memory
 

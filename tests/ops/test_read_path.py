@@ -13,11 +13,11 @@ import pytest
 import cortex
 from cortex.client.client import Client
 from cortex.db.connect import connect_reader
-from cortex.ops.facts.write import NewFact
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import small_search
-from cortex.retrieval.index.vector_query import VectorFilter
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import small_search
+from cortex.memory.index.vector_query import VectorFilter
+from cortex.memory.index.vector_store import PASSAGE
+from cortex.memory.ops.facts.write import NewFact
 from embedders import embed, search_semantic
 from nodes import Node
 

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from cortex.base import limits, token_count
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts.write import NewFact, RetractFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.recall import folding
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.facts.write import NewFact, RetractFact, StoreFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from memory_harness import Clock, Memory
 from sampling import examples
 

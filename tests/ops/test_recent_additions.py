@@ -7,10 +7,10 @@ import pytest
 from cache_workload import assert_equivalent
 
 from cortex.base import times
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import spellings
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.runtime import answer_cache, recent_additions
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import spellings
 from embedders import MemoryFactory, contents, embed
 from memory_harness import Clock, Memory
 

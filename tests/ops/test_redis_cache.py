@@ -17,9 +17,9 @@ from cache_workload import CacheWorkload, assert_identical
 
 from cortex.base import limits, metrics
 from cortex.base.system import circuit_breaker
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import WAIT_SECONDS, MemoryFactory, contents
 from memory_harness import Clock, Memory
 from suites import needs

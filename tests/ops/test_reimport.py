@@ -8,14 +8,14 @@ import pytest
 from cortex.base import limits
 from cortex.documents.imports.documents import EndDocuments, ListDocuments
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
-from cortex.memory.changes.import_runs import ImportRun
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.memory.model import Fact
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.commands import ImportAdvanced
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, decide
-from cortex.ops.search.recall import Recall
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.commands import ImportAdvanced
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, decide
+from cortex.memory.ops.search.recall import Recall
 from memory_harness import Memory
 
 DECISION_RECORD = "# 1. SSH\n\n{}\n\n## Status\n\nAccepted\n\n## Decision\n\nUse port 2222\n"

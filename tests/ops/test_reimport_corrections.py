@@ -4,8 +4,8 @@ import pytest
 
 from cortex.documents.entries import rule
 from cortex.documents.imports.import_files import ImportFiles
-from cortex.ops.facts.read import ListFacts, ReadHistory
-from cortex.ops.facts.write import ReviseFact
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory
+from cortex.memory.ops.facts.write import ReviseFact
 
 FIRST = "Deploys run on Fridays. Ana approves refunds."
 CORRECTED = "Deploys run on Fridays. Ben approves refunds."

@@ -15,9 +15,9 @@ from cortex.documents.imports import import_file
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.errors import NotFound
 from cortex.memory.model import Fact
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts, ReadHistory
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact, store
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts, ReadHistory
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact, store
 from memory_harness import Memory
 from sampling import examples
 

@@ -15,7 +15,7 @@ from cortex.mcp.arguments import decode_arguments
 from cortex.mcp.output import text
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import StoredFact
-from cortex.ops.facts import write
+from cortex.memory.ops.facts import write
 from cortex.ops.permissions import Permissions
 from embedders import MemoryFactory
 from memory_harness import START, Memory

@@ -13,10 +13,10 @@ import pytest
 from cortex.app import App
 from cortex.base.system.process_memory import measure_resident_mb
 from cortex.errors import Unavailable
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.runtime import resource_guard
 from cortex.memory.runtime.resource_guard import ResourceGuard
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.search.search import SearchFacts
 from memory_harness import Memory
 
 

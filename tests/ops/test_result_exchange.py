@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 from cache_workload import CacheWorkload, assert_equivalent
 
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.runtime.result_exchange import SLOT_BYTES, ResultExchange
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from cortex.requests import ForgetFact
 from embedders import MemoryFactory
 from memory_harness import START, Clock, Memory

@@ -13,14 +13,13 @@ from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.ops.facts.commands import FactRetracted
+from cortex.memory.ops.facts.copying import FactRestored
+from cortex.memory.ops.review.files import ReviewFiles
+from cortex.memory.ops.review.model import ReviewItem, ReviewOutcome
 from cortex.memory.review import updates, waiting
-from cortex.memory.sessions import captured
 from cortex.memory.updates import reading
-from cortex.ops.facts.commands import FactRetracted
-from cortex.ops.facts.copying import FactRestored
 from cortex.ops.permissions import Permissions
-from cortex.ops.review.files import ReviewFiles
-from cortex.ops.review.model import ReviewItem, ReviewOutcome
 from cortex.requests import (
     AddAgent,
     CastVote,
@@ -45,6 +44,7 @@ from cortex.requests import (
     VerifyLedger,
     VerifyVotes,
 )
+from cortex.sessions.kept import captured
 from embedders import MemoryFactory
 from memory_harness import Memory
 

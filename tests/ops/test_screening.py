@@ -15,18 +15,18 @@ from cortex.base.sensitive.match import Match
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Sensitive
 from cortex.ledger.fact_fields import list_fields_of_type
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.graph import RelateEntities
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.graph import RelateEntities
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
 from cortex.ops.operation import Request
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.submit_event import SubmitEvent
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.submit_event import SubmitEvent
+from cortex.trust.ops.votes.vote_checker import NewVote
 from memory_harness import Memory
 
 SECRET = "hunter2"

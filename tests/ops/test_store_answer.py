@@ -13,11 +13,11 @@ from cortex.errors import Unavailable
 from cortex.mcp.output import text
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.model import StoredFact
+from cortex.memory.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.runtime.store_pace import BURST_STORES
-from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.resolve import ResolveFact
 from embedders import MemoryFactory, embed
 from local_model import MODELS, needs_model
 from memory_harness import Memory

@@ -14,8 +14,8 @@ from cortex.base.request_base import Cutoff, Deadline, Instant, LastCutoff, Last
 from cortex.code.versions.moments import parse_moment
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Invalid
-from cortex.ops.node_state.api_key_expiry import parse_expiry
 from cortex.requests import EnablePrivate, ListFacts, SearchFacts
+from cortex.trust.access.api_key_expiry import parse_expiry
 from embedders import contents
 from web import Web
 from zones import NEW_YORK, local_zone

@@ -9,17 +9,17 @@ from typing import Any
 
 import pytest
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base import limits
 from cortex.documents.imports.documents import EndDocuments, ListDocuments
 from cortex.documents.imports.import_files import FileImported, ImportFiles, ImportReport
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import RetractFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.export import ExportFacts
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import RetractFact
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from memory_harness import Memory
 
 MemoryFactory = Callable[..., Memory]

@@ -21,19 +21,19 @@ from cortex.base import limits
 from cortex.base.ids import uuid8
 from cortex.documents.imports.import_cortex4_votes import TrustImported
 from cortex.documents.imports.import_files import FileImported, ImportFiles
-from cortex.ops.agents.signing import read_admin_key
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import RetractFact, ReviseFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import RetractFact, ReviseFact
 from cortex.ops.journal import EventsOrdered, LocalJournal, Proposal
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.ops.votes.log import VerifyVotes
-from cortex.votes import log as logs
-from cortex.votes.events import TrustSet
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import sign
+from cortex.trust.ops.agents.signing import read_admin_key
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.people.api_keys import CreateKey
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.trust.ops.votes.log import VerifyVotes
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import TrustSet
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.keyring import sign
 from memory_harness import Memory
 from sampling import mark_cases
 

@@ -13,10 +13,10 @@ from cortex.base.times import ACCEPTED_FORMS
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.dispatch.invoke import decode, validate
 from cortex.errors import CortexError, Invalid, TooLarge
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.context import Context
-from cortex.ops.facts.write import StoreFact, StoreFacts
-from cortex.ops.ledger.ledger import LedgerHistory
 from cortex.ops.operation import Instant, Request, operation
+from cortex.trust.ops.ledger.ledger import LedgerHistory
 
 
 class Piece(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 import cortex
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY
 
 

@@ -16,8 +16,8 @@ import pytest
 
 import cortex
 from cortex.cli.main import main
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.requests import PinFact, SetHub, SyncHub, UnretractFact, UnsetHub
-from cortex.retrieval.embed.stub import WordEmbedder
 from earlier_releases import use_release
 from postgres_servers import PASSWORD, SIGNING_KEY, needs_postgres, run_sql
 from suites import needs_package
@@ -491,7 +491,7 @@ with cortex.open() as memory:
 def test_source_of_the_last_release_gives_no_window_vectors(source, copy, open_host, database_url):
     program = """
 import cortex
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 with cortex.open(embedder=WordEmbedder()) as memory:
     memory.for_user("ana").add(["I like tea", "I live in Leeds", "Goodbye"])
     memory.embed()

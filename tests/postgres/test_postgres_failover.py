@@ -19,7 +19,7 @@ import cortex
 from child_process import Child
 from cortex import verify
 from cortex.errors import Unavailable
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY, make_server, needs_postgres, wait_for_sessions, wait_until
 from suites import needs_package
 

@@ -13,8 +13,8 @@ import pytest
 import cortex
 from child_process import Child
 from cortex.errors import Unauthenticated, Unavailable
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.postgres import connections, schema, transactions
-from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import (
     PASSWORD,
     SIGNING_KEY,

@@ -20,7 +20,7 @@ pytestmark = [needs_package("psycopg"), needs_postgres]
 OPENING = """
 import asyncio, os, sys, threading, warnings
 import cortex
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 
 warnings.simplefilter("error", ResourceWarning)
 warnings.filterwarnings("ignore", ".*multi-threaded")

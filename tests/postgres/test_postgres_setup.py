@@ -12,7 +12,7 @@ import pytest
 
 from cortex.errors import Conflict, Corrupt, Forbidden, Invalid, Unauthenticated, Unavailable
 from cortex.integrations.frameworks.connection import AdapterConnection
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 from postgres_servers import PASSWORD, needs_postgres, run_sql, wait_for_sessions
 from suites import needs_package
 

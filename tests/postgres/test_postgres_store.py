@@ -14,10 +14,10 @@ import pytest
 
 import cortex
 from cortex import verify
-from cortex.ops.erasure import places
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.erasure import places
 from cortex.postgres import images, store, tables, vectors, working_copy
 from cortex.requests import ListProjects
-from cortex.retrieval.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql
 from suites import needs_package

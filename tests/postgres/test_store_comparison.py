@@ -13,9 +13,9 @@ import pytest
 
 import cortex
 from cortex.base import ids
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.postgres import images
 from cortex.requests import PinFact
-from cortex.retrieval.embed.stub import WordEmbedder
 from postgres_servers import SIGNING_KEY
 from suites import needs_package
 from user_stores import needs_contract_database

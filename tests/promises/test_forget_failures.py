@@ -9,7 +9,7 @@ from tests.cli.argv import run
 from tests.promises.restoring import ask, destroy_root_page, list_texts, read_files, set_up_machine, store
 
 import cortex
-from cortex.memory.activity.record import ActivityRecord
+from cortex.sessions.activity.record import ActivityRecord
 
 TEXT = "Always deploy the quokka service from the amber branch"
 
@@ -113,7 +113,7 @@ def test_failing_place_does_not_stop_the_others(home: Path, monkeypatch: pytest.
 
     fact_id = store(TEXT, "--private")
     queue_rule(home, "rule.json")
-    monkeypatch.setattr("cortex.ops.erasure.withdrawals.settle_erasure", fail)
+    monkeypatch.setattr("cortex.memory.ops.erasure.withdrawals.settle_erasure", fail)
 
     with cortex.open() as memory:
         with pytest.raises(cortex.Unavailable, match="server is down"):

@@ -13,12 +13,12 @@ from tests.model.world import World
 
 import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable
-from cortex.integrations.hooks import save_queue
+from cortex.hooks import save_queue
+from cortex.memory.ops.erasure import places, scrub, stores
 from cortex.memory.versions import histories
-from cortex.ops.erasure import places, scrub, stores
-from cortex.ops.sync import follow_ups, forgotten_imports
 from cortex.requests import ForgetFact, ImportFiles, ListFacts, ReviseFact
 from cortex.settings import state_files
+from cortex.sync.ops.hub import follow_ups, forgotten_imports
 
 ILL = "Orlovic is ill."
 

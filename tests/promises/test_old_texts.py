@@ -13,7 +13,7 @@ from tests.server.dashboard.dashboard_client import Visitor
 
 import cortex
 from cortex.base.system.client_folders import locate_claude_notes
-from cortex.ops.facts.old_texts import NOTES_MAX
+from cortex.documents.old_texts import NOTES_MAX
 from cortex.requests import ImportFiles, ListFacts
 from memory_harness import Memory
 from web import Web

@@ -30,9 +30,9 @@ from cortex.client.private_app import NodeApp
 from cortex.documents import privacy
 from cortex.documents.following import sharing
 from cortex.documents.watchlist.sources import SourceState
-from cortex.integrations.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.sync.hub import apply_hub_settings
+from cortex.hooks import events, hub_sync, memory_folders, save, save_queue, sessions
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.sync.ops.hub.hub import apply_hub_settings
 from nodes import Node, run_server
 
 LOCAL = "CLAUDE.local.md"

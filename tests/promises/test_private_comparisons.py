@@ -18,9 +18,9 @@ from cortex.app import open_app
 from cortex.client.client import Client
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict
-from cortex.memory.checks import audit_rules
-from cortex.ops.facts import audit_samples, graph
-from cortex.ops.facts.write import ForgetFact, StoreFact, store
+from cortex.memory.audit import audit_rules
+from cortex.memory.ops.facts import audit_samples, graph
+from cortex.memory.ops.facts.write import ForgetFact, StoreFact, store
 from nodes import Node, run_server
 
 TEXTS = [

@@ -14,9 +14,9 @@ from tests.promises.test_histories import ILL, import_office, import_text, list_
 
 import cortex
 from cortex.base import times
+from cortex.documents.stored import file_parts
 from cortex.documents.watchlist import check
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import file_parts
 
 LUNCH = "## Lunch\n\nAt noon\n\n"
 PARKING = "## Parking\n\nFree\n\n"

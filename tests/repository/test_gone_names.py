@@ -15,10 +15,10 @@ from tests.repositories import Repository
 import cortex
 from cortex.base import limits
 from cortex.client.client import Client
-from cortex.integrations.hooks import background, command, gone_names
+from cortex.hooks import background, command, gone_names
 from cortex.mcp.output.review import format_response
-from cortex.ops.facts.read import ListFacts
-from cortex.repository import branch, steps
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.trust.repository import branch, steps
 
 DEPLOY = "Deploy with scripts/deploy.sh after the tests"
 MARK = "gone from the repository: scripts/deploy.sh"

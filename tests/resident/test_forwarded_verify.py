@@ -23,7 +23,7 @@ from cortex.bench.attacks.attacker import Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.cli.thin_client import is_forwardable
 from cortex.ledger import verified_state
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.ballots import CastVote
 
 pytestmark = pytest.mark.xdist_group("forwarded verify")
 

@@ -17,13 +17,13 @@ import local_model
 from cortex import settings
 from cortex.base import resident
 from cortex.errors import Corrupt
-from cortex.retrieval.embed import choose, model_files, shared
+from cortex.memory.embed import choose, model_files, shared
 from embedding_server import Server
 
 pytestmark = local_model.needs_model
 
 # A loaded machine must not make the server give up waiting for the resident process.
-PATIENT = "from cortex.retrieval.embed import shared; shared.ANSWER_SECONDS = 100\n"
+PATIENT = "from cortex.memory.embed import shared; shared.ANSWER_SECONDS = 100\n"
 
 
 @pytest.fixture

@@ -11,11 +11,11 @@ from tests.server.cached_routes import reuse_routes
 from cortex import settings
 from cortex.cli.node import build_site
 from cortex.mcp.transports.lazy_asgi import Mcp
-from cortex.ops.node.api_keys import CreateKey
 from cortex.server.authentication import Authenticator
 from cortex.server.observe import node_log
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.traces import Wrap
+from cortex.trust.ops.people.api_keys import CreateKey
 from memory_harness import Memory
 
 LOCAL = ("127.0.0.1", 50_000)

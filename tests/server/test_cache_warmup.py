@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.server import cache_warmup
 from embedders import forget
 from memory_harness import Memory

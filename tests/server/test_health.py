@@ -5,9 +5,9 @@ from pathlib import Path
 
 from in_process_node import InProcessNode
 
+from cortex.admin.health import ReadHealth
 from cortex.base import limits
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.health import ReadHealth
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from memory_harness import Memory
 
 

@@ -8,7 +8,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families 
 from prometheus_client.parser import text_string_to_metric_families as plain
 
 from cortex.base import metrics
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 ELSEWHERE = ("203.0.113.5", 1)
 

@@ -16,9 +16,9 @@ from in_process_node import InProcessNode, Log
 from cortex.base import limits, queue_pace, times
 from cortex.db.connect import connect
 from cortex.memory.background import bounded_call
-from cortex.ops.node_state import grants
-from cortex.ops.search import search
+from cortex.memory.ops.search import search
 from cortex.server import overload
+from cortex.trust.access import grants
 from memory_harness import Memory
 
 WAITING = 2 * limits.OVERLOAD_WAITING_MIN

@@ -6,8 +6,8 @@ import httpx2
 import pytest
 from in_process_node import InProcessNode
 
-from cortex.ops.node.api_keys import CreateKey
 from cortex.server.dashboard import sessions
+from cortex.trust.ops.people.api_keys import CreateKey
 from memory_harness import Memory
 
 PROXY = ("10.0.0.1", 5_000)

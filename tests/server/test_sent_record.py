@@ -15,12 +15,12 @@ import cortex
 import forked
 from cortex.base import times
 from cortex.errors import Invalid, NotFound
-from cortex.memory.activity import record as records
-from cortex.memory.activity import sent
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
 from cortex.requests import ForgetFact, ListActivity, ReviseFact
 from cortex.server.rest import app as rest_app
+from cortex.sessions.activity import record as records
+from cortex.sessions.activity import sent
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
 from hook_timeouts import PATIENT_CORTEX
 from nodes import run_server
 

@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 from cortex.base import ids, times
 from cortex.db.connect import connect
-from cortex.ops.node.api_keys import hash_secret
-from cortex.ops.node_state import grants
 from cortex.ops.permissions import Scope
+from cortex.trust.access import grants
+from cortex.trust.ops.people.api_keys import hash_secret
 
 PUBLIC_URL = "https://cortex.example"
 ISSUER = "https://id.example"

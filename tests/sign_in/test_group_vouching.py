@@ -3,8 +3,8 @@
 import pytest
 from tests.sign_in.oauth_flows import bearer
 
-from cortex.ops.agents.agents import ListAgents
-from cortex.ops.agents.trust_level import TrustAgent
+from cortex.trust.ops.agents.agents import ListAgents
+from cortex.trust.ops.agents.trust_level import TrustAgent
 
 
 @pytest.fixture

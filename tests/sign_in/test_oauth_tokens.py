@@ -7,8 +7,8 @@ import pytest
 from tests.sign_in.oauth_flows import PUBLIC_URL, bearer
 
 from cortex.mcp.transports import authentication
-from cortex.ops.node.api_keys import CreateKey, RevokeKey
-from cortex.ops.node_state import grants
+from cortex.trust.access import grants
+from cortex.trust.ops.people.api_keys import CreateKey, RevokeKey
 
 
 @pytest.fixture

@@ -13,14 +13,15 @@ from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 import cortex
 import forked
+from cortex.admin import disk_reserve
 from cortex.app import open_app
 from cortex.errors import Conflict, Forbidden, NotFound, Unauthenticated
-from cortex.ops.erasure import scrub
-from cortex.ops.node import api_keys, disk_reserve
+from cortex.memory.ops.erasure import scrub
 from cortex.requests import AllowPerson, ForgetFact, RemovePerson, ReviseFact, ShowFact, StoreFact
 from cortex.server.authentication import Authenticator
 from cortex.server.oauth.change_log import log_access_changes
 from cortex.settings import load
+from cortex.trust.ops.people import api_keys
 from nodes import run_server
 
 

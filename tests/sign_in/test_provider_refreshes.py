@@ -4,8 +4,8 @@ import msgspec
 import pytest
 from tests.identity_providers import ACCOUNTS
 
+from cortex.admin.doctor import Diagnose
 from cortex.base import metrics
-from cortex.ops.node.doctor import Diagnose
 from cortex.server.oauth import provider as provider_module
 
 OFFLINE_SCOPES = "email profile offline_access"

@@ -14,8 +14,8 @@ import msgspec
 from tests.subscriptions.servers import BOOK
 
 from cortex.ledger import checkpoint, encoding, merkle
-from cortex.ledger.exchange.messages import WireText
-from cortex.memory.subscriptions import feed
+from cortex.sync.exchange.messages import WireText
+from cortex.sync.subscriptions import feed
 
 ORIGIN = "mock.invalid/transactions"
 SINCE = "2020-01-01T00:00:00.000000Z"

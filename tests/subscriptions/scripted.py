@@ -14,10 +14,10 @@ from cortex.__main__ import main
 from cortex.db.database import Database
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure import erasure
-from cortex.memory.subscriptions import copies
-from cortex.memory.subscriptions.publishing import PublishedProject
-from cortex.ops.erasure import received
-from cortex.ops.subscriptions import publisher, records, refresh, refresher
+from cortex.memory.ops.erasure import received
+from cortex.sync.ops.subscriptions import publisher, records, refresh, refresher
+from cortex.sync.subscriptions import copies
+from cortex.sync.subscriptions.publishing import PublishedProject
 
 # The function before whose call the process dies.
 SUBSCRIBER_STEPS = {

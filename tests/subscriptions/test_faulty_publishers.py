@@ -17,9 +17,9 @@ from tests.subscriptions.servers import BOOK
 from cortex import requests as r
 from cortex.errors import CortexError
 from cortex.ledger import checkpoint
-from cortex.memory.subscriptions import feed
-from cortex.ops.subscriptions import publisher, refresh
-from cortex.ops.subscriptions.operations import Subscribed
+from cortex.sync.ops.subscriptions import publisher, refresh
+from cortex.sync.ops.subscriptions.operations import Subscribed
+from cortex.sync.subscriptions import feed
 
 RULE = "Every service logs in JSON"
 EDIT = "Every service logs in logfmt"

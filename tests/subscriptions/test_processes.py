@@ -19,7 +19,7 @@ import forked
 from cortex import requests as r
 from cortex.base import resident
 from cortex.memory.erasure import erasure
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
 from hook_timeouts import PATIENT_HOOKS
 
 RULE = "Every service logs in JSON"
@@ -30,7 +30,7 @@ RESIDENT = """
 from cortex.base import limits
 from cortex.cli.resident import server, subscriptions
 from cortex.cli.resident.installed_files import InstalledFiles
-from cortex.ops.subscriptions import publisher, refresher
+from cortex.sync.ops.subscriptions import publisher, refresher
 subscriptions.CHECK_SECONDS = refresher.REFRESH_SECONDS = 0.1
 publisher.REQUEST_SECONDS = 3_600
 limits.HOOK_SECONDS = 60
@@ -206,7 +206,7 @@ def test_killed_first_subscription_resumes(sites: Sites, stack: ExitStack, tmp_p
     proxy = stack.enter_context(closing(RecordingProxy(publisher.url)))
     machine = stack.enter_context(closing(Machine(tmp_path)))
     command = ("project", "subscribe", proxy.url, BOOK)
-    small_pages = "from cortex.memory.subscriptions import feed; feed.PAGE_FACTS_MAX = 10"
+    small_pages = "from cortex.sync.subscriptions import feed; feed.PAGE_FACTS_MAX = 10"
     forward = proxy.respond
 
     def kill_at_third_page(request: RecordedRequest) -> Iterable[bytes]:

@@ -10,8 +10,8 @@ from tests.subscriptions.publishers import RecordingProxy
 from tests.subscriptions.servers import BOOK, read_files
 
 from cortex import requests as r
-from cortex.memory.subscriptions import feed
-from cortex.ops.subscriptions.operations import Subscribed
+from cortex.sync.ops.subscriptions.operations import Subscribed
+from cortex.sync.subscriptions import feed
 
 RULE = "Every service logs in JSON"
 SECRET = "Zebra crossings hide the quokka ledger"

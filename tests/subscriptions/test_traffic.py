@@ -15,8 +15,8 @@ import cortex
 from cortex import requests as r
 from cortex.base.protocol import PROTOCOL
 from cortex.base.version import __version__
-from cortex.memory.subscriptions import feed
-from cortex.ops.subscriptions.operations import Subscribed
+from cortex.sync.ops.subscriptions.operations import Subscribed
+from cortex.sync.subscriptions import feed
 
 RULES = [f"Service {number} logs in JSON, says the handbook" for number in range(30)]
 PAYROLL = "acme/payroll"

@@ -9,10 +9,10 @@ from writing_child import FatalDisk, print_event
 from cortex import settings
 from cortex.app import App, create_app
 from cortex.db.database import Database
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
 from cortex.ops.context import Caller
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.search.embed import EmbedFacts
-from cortex.retrieval.embed.stub import WordEmbedder
 
 
 def application(path: Path, vfs: str | None = None) -> App:

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from child_process import Child
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import contents, embed
 from memory_harness import Clock, Memory
 

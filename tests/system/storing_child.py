@@ -6,7 +6,7 @@ from threading import Barrier
 
 from writing_child import application
 
-from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFact, StoreFacts
 
 STORES = 100
 

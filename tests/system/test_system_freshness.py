@@ -8,13 +8,13 @@ import pytest
 from retrieving_child import other_process
 
 from cortex import backup as maintenance
+from cortex.admin.database_file import Backup
 from cortex.base import times
 from cortex.base.progress import ignore_progress
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Backup
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import vector_store
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import vector_store
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory
 

@@ -12,7 +12,7 @@ from writing_child import IMPORT_LINES, application, write_until_killed
 
 from child_process import Child
 from cortex.documents.imports.import_files import ImportFiles
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 from sampling import examples
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")

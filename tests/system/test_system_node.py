@@ -23,7 +23,7 @@ from tests.cli.argv import drive
 import cortex
 import forked
 from cortex.base import limits
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.read import ListFacts
 from nodes import run_server
 
 CORTEX = [sys.executable, "-m", "cortex"]

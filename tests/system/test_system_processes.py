@@ -10,13 +10,13 @@ from storing_child import STORES, store_batches, store_one_by_one
 from writing_child import application
 
 from child_process import Child
+from cortex.admin.database_file import ReadStatus
 from cortex.ledger import chain
 from cortex.ledger.findings import Verification
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 PROCESSES = 8
 

@@ -13,10 +13,10 @@ import searching_child
 from embedding_child import application
 
 from child_process import Child
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from sampling import examples
 
 SEED = 20_260_301

@@ -12,8 +12,8 @@ from voting_child import vote_until_killed
 from writing_child import application
 
 from child_process import Child
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.votes.log import VerifyVotes
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.trust.ops.votes.log import VerifyVotes
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs kill -9")
 

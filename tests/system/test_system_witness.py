@@ -19,8 +19,8 @@ from witness_child import serve_witness
 from child_process import Child
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ledger import checkpoint
-from cortex.ledger.witnesses import client, cosignature
-from cortex.ledger.witnesses.client import WitnessTarget
+from cortex.trust.witnesses import client, cosignature
+from cortex.trust.witnesses.client import WitnessTarget
 from growing_log import ORIGIN, GrowingLog
 
 pytestmark = pytest.mark.skipif(os.name == "nt", reason="needs signals")

@@ -8,7 +8,7 @@ from pathlib import Path
 from writing_child import application
 
 from cortex.base.ids import uuid7
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.ballots import CastVote
 
 AGENTS = 4
 CONCURRENT_VOTES = 8

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from cortex.errors import CortexError
-from cortex.ledger.witness_server import state as state_file
 from cortex.server import witness
+from cortex.trust.witness_server import state as state_file
 
 
 def serve_witness(state: Path, logs: Path, name: str, bounds: dict[str, int]) -> None:

@@ -17,8 +17,8 @@ from cortex import settings
 from cortex.app import App, create_app
 from cortex.db.database import Database
 from cortex.documents.imports.import_files import ImportFiles
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
 from cortex.ops.context import Caller
-from cortex.ops.facts.write import ForgetFact, NewFact, ReviseFact, StoreFact, StoreFacts
 
 IMPORT_LINES = 450
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cortex import verify
-from cortex.ledger.witnesses import file_witness
+from cortex.trust.witnesses import file_witness
 from vote_logs import VotesLog, key_of, reason_digest, vkey
 
 OTHER = "cortex/votes/0123456789abcdef/0000000000000000"

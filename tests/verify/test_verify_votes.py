@@ -18,8 +18,8 @@ from hypothesis import strategies as st
 import interpreters
 from cortex import verify
 from cortex.base import limits
-from cortex.ledger.witnesses import trust_file as witnesses_trust_file
-from cortex.votes import policy
+from cortex.trust.votes import policy
+from cortex.trust.witnesses import trust_file as witnesses_trust_file
 from sampling import examples
 from vote_logs import (
     ORIGIN,

@@ -1,10 +1,10 @@
 """A fact that was voted on as a proposal, and then admitted."""
 
-from cortex.ops.facts.project_policy import SetProject
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.review.model import DecideReview, ListReview
-from cortex.ops.votes.ballots import CastVote
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.review.model import DecideReview, ListReview
+from cortex.trust.ops.admission.project_policy import SetProject
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 

@@ -17,8 +17,8 @@ import pytest
 from cortex.base.progress import Progress
 from cortex.db.connect import connect
 from cortex.errors import CortexError
-from cortex.ops.verification import runner
-from cortex.ops.verification.schedule import VerificationScheduler
+from cortex.trust.ops.verification import runner
+from cortex.trust.ops.verification.schedule import VerificationScheduler
 from memory_harness import Memory
 
 # Invalid UTF-8, which SQLite stores as text but Python cannot decode.

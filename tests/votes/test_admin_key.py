@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 import forked
 from cortex.base import limits
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.admin_key import AdminKeyFile, KdfCost
 
 ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 OTHER = "cortex/votes/fedcba9876543210/0123456789abcdef"
@@ -26,7 +26,7 @@ FULL_DISK = """
 import resource, sys
 from pathlib import Path
 from cortex.errors import CortexError
-from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
+from cortex.trust.votes.keys.admin_key import AdminKeyFile, KdfCost
 resource.setrlimit(resource.RLIMIT_FSIZE, (20, 20))
 try:
     AdminKeyFile(Path(sys.argv[1]), sys.argv[2], KdfCost(1, 8192)).lock("secret")

@@ -9,24 +9,24 @@ from typing import Any
 import pytest
 from command_child import run_command, wait_for_all
 
+from cortex.admin.database_file import InitNode
 from cortex.base import limits, times
 from cortex.base.system import private_files
 from cortex.errors import ClockAhead, Conflict, CortexError, Forbidden, Invalid, KeyNotValid, Locked, NotFound
 from cortex.ops import clock_check
-from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.trust_level import TrustAgent
-from cortex.ops.node.database_file import InitNode
 from cortex.ops.operation import Request
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.log import InitVoteLog
-from cortex.ops.votes.policies import ConfirmClock, SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.votes import log as logs
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
-from cortex.votes.policy import WEIGHTED
+from cortex.trust.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.trust_level import TrustAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.log import InitVoteLog
+from cortex.trust.ops.votes.policies import ConfirmClock, SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.admin_key import AdminKeyFile, KdfCost
+from cortex.trust.votes.policy import WEIGHTED
 from memory_harness import Memory
 
 MemoryFactory = Callable[..., Memory]

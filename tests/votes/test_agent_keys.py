@@ -15,8 +15,8 @@ from nacl.signing import VerifyKey
 import forked
 from cortex.base.system import private_files
 from cortex.errors import Conflict, Corrupt, CortexError, Invalid, NotFound, Unavailable
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.agent_keys import AgentKey, FoundKey
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.agent_keys import AgentKey, FoundKey
 
 NODE = "0123456789abcdef"
 INCARNATION = "fedcba9876543210"
@@ -28,7 +28,7 @@ SEED_TEXT = base64.b64encode(SEED).decode()
 MAKES_KEYS = """
 import sys
 from pathlib import Path
-from cortex.votes.keys import agent_keys
+from cortex.trust.votes.keys import agent_keys
 print("ready", flush=True)
 for line in sys.stdin:
     print(agent_keys.make(Path(line.rstrip("\\n")), "bob", sys.argv[1]).public.hex(), flush=True)
@@ -37,7 +37,7 @@ for line in sys.stdin:
 ROTATES_KEYS = """
 import sys
 from pathlib import Path
-from cortex.votes.keys import agent_keys
+from cortex.trust.votes.keys import agent_keys
 from cortex.base.system import private_files
 path, made = Path(sys.argv[1]), []
 print("ready", flush=True)
@@ -53,7 +53,7 @@ FULL_DISK = """
 import resource, sys
 from pathlib import Path
 from cortex.errors import CortexError
-from cortex.votes.keys import agent_keys
+from cortex.trust.votes.keys import agent_keys
 resource.setrlimit(resource.RLIMIT_FSIZE, (20, 20))
 try:
     getattr(agent_keys, sys.argv[1])(Path(sys.argv[2]), *sys.argv[3:])

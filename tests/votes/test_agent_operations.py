@@ -26,15 +26,15 @@ from cortex.errors import (
     TooLarge,
     Unavailable,
 )
-from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
 from cortex.ops.operation import Request
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.policies import SetPolicy
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import AdminKeyFile, KdfCost
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ShowAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.admin_key import AdminKeyFile, KdfCost
 from memory_harness import Memory
 
 MemoryFactory = Callable[..., Memory]

@@ -11,8 +11,8 @@ from scheduled_checks import webhook
 from tests.conftest import MemoryFactory
 
 from cortex.memory.runtime import alerts
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import VerifyVotes
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import VerifyVotes
 from memory_harness import Memory
 
 

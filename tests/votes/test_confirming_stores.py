@@ -10,23 +10,23 @@ import pytest
 from cortex.base import times
 from cortex.documents.imports.import_request import ImportFiles
 from cortex.integrations.clients import get_agent_name
-from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import identify_client
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.admission.policy import AdmissionRule, save_rule
 from cortex.memory.model import StoredFact
-from cortex.ops.agents.agents import AddAgent, ListAgents
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.node.api_keys import CreateKey
+from cortex.memory.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.log import VerifyVotes
-from cortex.ops.votes.person import cast_person_votes
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.sessions.activity import keeping
+from cortex.sessions.activity.client_names import identify_client
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.trust.admission.policy import AdmissionRule, save_rule
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.people.api_keys import CreateKey
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.log import VerifyVotes
+from cortex.trust.ops.votes.person import cast_person_votes
+from cortex.trust.ops.votes.resolve import ResolveFact
 from local_model import MODELS, needs_model
 from memory_harness import Memory
 

@@ -8,10 +8,10 @@ from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 from cortex.errors import Forbidden
 from cortex.memory.gate.audience import OWNER
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.node.api_keys import ListKeys, RevokeKey
-from cortex.ops.node_state.grants import derive_person_id
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.access.grants import derive_person_id
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.people.api_keys import ListKeys, RevokeKey
+from cortex.trust.ops.votes.ballots import CastVote
 
 
 @pytest.fixture

@@ -7,14 +7,14 @@ from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 import cortex
 from cortex.errors import Forbidden
-from cortex.memory.admission.disputes import WITHHELD_REASON
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.trust.admission.disputes import WITHHELD_REASON
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
 
 TEXT = "Invoices are sent on the 3rd of each month"
 PROMPT = "When are invoices sent each month?"

@@ -4,14 +4,14 @@ import pytest
 from tests.votes.voting_team import TOOLS
 from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.signing import get_admin_key_file
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.review.model import DecideReview, ListReview, UndoReview
-from cortex.ops.search.recall import Recall
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.review.model import DecideReview, ListReview, UndoReview
+from cortex.memory.ops.search.recall import Recall
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.signing import get_admin_key_file
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
 
 PEOPLE = ("ben", "cy", "dee")
 TEXT = "Old invoices are deleted after a year"

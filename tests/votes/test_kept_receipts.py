@@ -17,19 +17,19 @@ from cortex.base.system import file_lock, files, private_files
 from cortex.errors import Corrupt, TooLarge
 from cortex.ledger.findings import Findings
 from cortex.ledger.verified_state import ReceiptsPosition
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.verification import receipts, run
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.verification.votes_log import VoteTask
-from cortex.ops.votes.ballots import CastVote, CountedVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.log import AcceptVotes, InitVoteLog, VerifyVotes
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.votes.keys import agent_keys
-from cortex.votes.receipts import comparison, reader, receipt_file
-from cortex.votes.receipts.reader import ReceiptsReading
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.verification import receipts, run
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.verification.votes_log import VoteTask
+from cortex.trust.ops.votes.ballots import CastVote, CountedVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, VerifyVotes
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.receipts import comparison, reader, receipt_file
+from cortex.trust.votes.receipts.reader import ReceiptsReading
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 from memory_harness import Clock, Memory
 
 V = "0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936"

@@ -3,14 +3,14 @@
 import pytest
 
 from cortex.errors import Invalid
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.exports import ExportVotes
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.log import MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.exports import ExportVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.log import MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
 from memory_harness import Memory
 
 

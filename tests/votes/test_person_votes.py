@@ -10,18 +10,18 @@ from msgspec import structs
 from cortex.base import ids
 from cortex.errors import Forbidden, KeyNotValid, Locked, NotFound
 from cortex.integrations import clients
-from cortex.memory.activity.client_names import is_client_agent
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.agents.admin_key import LockAdmin
-from cortex.ops.agents.agents import AddAgent, ListAgents
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.log import InitVoteLog, VerifyVotes
-from cortex.ops.votes.person import cast_person_votes, is_person
+from cortex.sessions.activity.client_names import is_client_agent
 from cortex.settings.value_types import Secret
+from cortex.trust.ops.agents.admin_key import LockAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.log import InitVoteLog, VerifyVotes
+from cortex.trust.ops.votes.person import cast_person_votes, is_person
 from memory_harness import Memory
 
 WRITE_KEY = Permissions(scope="write", key="k")

@@ -9,8 +9,8 @@ from cortex.base import limits
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer
-from cortex.votes.receipts import promise
-from cortex.votes.receipts.promise import Promise
+from cortex.trust.votes.receipts import promise
+from cortex.trust.votes.receipts.promise import Promise
 
 ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 OTHER = "cortex/votes/fedcba9876543210/0123456789abcdef"

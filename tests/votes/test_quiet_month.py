@@ -9,10 +9,8 @@ from cortex import backup
 from cortex.base import limits, times
 from cortex.base.progress import ignore_progress
 from cortex.errors import ClockAhead
-from cortex.ops.agents.admin_key import ShowAdmin
 from cortex.ops.operation import Request
 from cortex.ops.permissions import EVERYTHING
-from cortex.ops.votes.vote_checker import NewVote
 from cortex.requests import (
     AddAgent,
     Backup,
@@ -28,6 +26,8 @@ from cortex.requests import (
     TrustAgent,
     VerifyVotes,
 )
+from cortex.trust.ops.agents.admin_key import ShowAdmin
+from cortex.trust.ops.votes.vote_checker import NewVote
 from memory_harness import Memory
 
 

@@ -18,17 +18,17 @@ import forked
 from cortex.base import limits
 from cortex.errors import Corrupt, Invalid, TooLarge, Unavailable
 from cortex.ledger.verified_state import ReceiptsPosition
-from cortex.votes.receipts import reader, receipt_file
-from cortex.votes.receipts.reader import ReceiptsReading
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts import reader, receipt_file
+from cortex.trust.votes.receipts.reader import ReceiptsReading
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 
 SEED = 20_261_121
 
 APPENDS = """
 import sys
 from pathlib import Path
-from cortex.votes.receipts import receipt_file
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 path, who, count = Path(sys.argv[1]), sys.argv[2], int(sys.argv[3])
 print("ready", flush=True)
 sys.stdin.readline()
@@ -42,8 +42,8 @@ FULL_DISK = """
 import resource, sys
 from pathlib import Path
 from cortex.errors import CortexError
-from cortex.votes.receipts import receipt_file
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 path, room = Path(sys.argv[1]), int(sys.argv[2])
 resource.setrlimit(resource.RLIMIT_FSIZE, (room, room))
 try:

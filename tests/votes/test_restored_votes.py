@@ -10,29 +10,29 @@ from vote_backups import make_backup, restore_backup
 
 from cortex import backup as maintenance
 from cortex import settings
+from cortex.admin import restore_diff
+from cortex.admin.database_file import Backup, InitNode
 from cortex.base import limits, times
 from cortex.base.progress import ignore_progress
 from cortex.errors import KeyNotValid
-from cortex.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, ReviseFact
-from cortex.ops.ledger.ledger import ProveFact
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node import restore_diff
-from cortex.ops.node.database_file import Backup, InitNode
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import KdfCost
-from cortex.votes.receipts import receipt_file
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, ReviseFact
+from cortex.trust.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.ledger.ledger import ProveFact
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.admin_key import KdfCost
+from cortex.trust.votes.receipts import receipt_file
 from memory_harness import Memory
 
 MemoryFactory = Callable[..., Memory]

@@ -31,18 +31,18 @@ from cortex.errors import (
     TooLarge,
     WrongLog,
 )
-from cortex.ops.agents.agents import AddAgent, ListAgents, ShowAgent
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.ops.permissions import Permissions
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
-from cortex.votes import policy
-from cortex.votes.events import KINDS, Signed, build_message, compute_reason_digest, decode, encode, verify
-from cortex.votes.keys import agent_keys
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ShowAgent
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.submit_event import SubmitEvent, SubmittedEvent
+from cortex.trust.votes import policy
+from cortex.trust.votes.events import KINDS, Signed, build_message, compute_reason_digest, decode, encode, verify
+from cortex.trust.votes.keys import agent_keys
 from memory_harness import Memory
 
 ANN = SigningKey(b"a" * 32)

@@ -7,9 +7,9 @@ import pytest
 from vote_kit import VoteLog, digest_of, fact_id
 
 from cortex.errors import ClockAhead, Conflict, KeyNotValid
-from cortex.votes import events, tally, vote_weights
-from cortex.votes.policy import LINEAR, WEIGHTED
-from cortex.votes.tally import Sums
+from cortex.trust.votes import events, tally, vote_weights
+from cortex.trust.votes.policy import LINEAR, WEIGHTED
+from cortex.trust.votes.tally import Sums
 
 # ln(3), ln(9), ln(19): weights at reputation .75, .9 and .95 (the ceiling).
 STANDARD = 1_098_612

@@ -9,8 +9,8 @@ from vote_kit import VoteLog, fact_id
 
 from cortex import verify
 from cortex.base import times
-from cortex.votes import log as logs
-from cortex.votes.policy import LINEAR, WEIGHTED, Policy, Prior
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.policy import LINEAR, WEIGHTED, Policy, Prior
 from sampling import mark_cases
 
 SEEDS = range(12)

@@ -6,16 +6,16 @@ import pytest
 from scheduled_checks import INVALID_UTF8, edit, list_alarms, list_runs, run_checks, run_checks_once
 from tests.conftest import MemoryFactory
 
+from cortex.admin.database_file import ReadStatus, Status
+from cortex.admin.doctor import Check, Diagnose
 from cortex.base.times import parse
 from cortex.cli.output import reports
 from cortex.cli.terminal import Screen
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.node.database_file import ReadStatus, Status
-from cortex.ops.node.doctor import Check, Diagnose
-from cortex.ops.verification.run_history import LastRun
-from cortex.ops.verification.schedule import VerificationScheduler
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import VerifyVotes
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.verification.run_history import LastRun
+from cortex.trust.ops.verification.schedule import VerificationScheduler
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import VerifyVotes
 from memory_harness import START, Memory
 
 
@@ -78,7 +78,7 @@ def test_watch_warns_of_unreadable_receipts_and_retries(
     run_checks(voted_memory, watch, 3)
 
     assert list_alarms(caplog) == [("votes", "UNCHECKED")]
-    monkeypatch.setattr("cortex.ops.verification.schedule.time.monotonic", lambda: 1e12)
+    monkeypatch.setattr("cortex.trust.ops.verification.schedule.time.monotonic", lambda: 1e12)
     run_checks(voted_memory, watch, 1)
     watch.close()
     assert list_alarms(caplog) == [("votes", "UNCHECKED")] * 2

@@ -7,8 +7,8 @@ from vote_kit import VoteLog, derive_key
 
 from cortex.base import limits
 from cortex.ledger import checkpoint
-from cortex.ops.verification import votes_log
 from cortex.requests import CastVote, VerifyVotes
+from cortex.trust.ops.verification import votes_log
 from web import Web
 
 

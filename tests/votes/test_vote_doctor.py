@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from tests.memory_harness import Clock, Memory
 
-from cortex.ops.agents.admin_key import RotateAdmin
-from cortex.ops.node.database_file import InitNode
-from cortex.ops.node.doctor import Check, Diagnose
-from cortex.ops.votes.ballots import CastVote
+from cortex.admin.database_file import InitNode
+from cortex.admin.doctor import Check, Diagnose
+from cortex.trust.ops.agents.admin_key import RotateAdmin
+from cortex.trust.ops.votes.ballots import CastVote
 
 
 @pytest.fixture

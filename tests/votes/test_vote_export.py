@@ -10,15 +10,15 @@ import apsw
 import pytest
 
 from cortex import verify
+from cortex.admin.database_file import InitNode
 from cortex.errors import Conflict, CortexError, Invalid, NotFound, Unavailable
-from cortex.ops.ledger.ledger import ProveFact
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.database_file import InitNode
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
-from cortex.votes.keys import agent_keys
+from cortex.trust.ops.ledger.ledger import ProveFact
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.exports import ExportedVotes, ExportVotes, ListVoteExports
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
+from cortex.trust.votes.keys import agent_keys
 from memory_harness import Memory
 
 

@@ -13,8 +13,8 @@ from cortex.db import migrate
 from cortex.ledger import checkpoint, merkle, verified_state
 from cortex.ledger.findings import Findings
 from cortex.ledger.node_key import NodeKey
-from cortex.votes import log as logs
-from cortex.votes.verification import entries
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.verification import entries
 
 # So many votes that a batch of them is complete, and nodes of the tree are stored.
 VOTES = 1_040

@@ -12,27 +12,27 @@ from tests.ledger.test_timestamp import made_authority
 from vote_backups import restore_backup
 
 from cortex import backup as maintenance
+from cortex.admin.database_file import Backup, ReadStatus
 from cortex.base import limits, times
 from cortex.base.ids import uuid7
 from cortex.base.progress import ignore_progress
 from cortex.errors import Corrupt, Forbidden, Invalid, NotFound, Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger import verified_state as remembered
-from cortex.ledger.witnesses import cosignature
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.write import ForgetFact, ReviseFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import Backup, ReadStatus
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.exports import ExportVotes
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
-from cortex.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.resubmit import ResubmitVotes
-from cortex.votes.keys import agent_keys
-from cortex.votes.receipts import receipt_file
+from cortex.memory.ops.facts.write import ForgetFact, ReviseFact
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.exports import ExportVotes
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote, ReadVoteHistory
+from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.witnesses import cosignature
 from memory_harness import Memory
 
 __all__ = ["made_authority"]

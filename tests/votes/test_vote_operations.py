@@ -14,27 +14,27 @@ from tests.memory_harness import Clock, Memory
 from cortex.base.ids import uuid7
 from cortex.errors import CortexError, Forbidden
 from cortex.memory.model import StoredFact
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.keys import AddAgentKey
-from cortex.ops.agents.signing import read_admin_key
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.vote_checker import NewVote
-from cortex.votes import events, policy
-from cortex.votes import log as logs
-from cortex.votes.events import AgentRegistered, Ballot, KeyChanged, PolicySet, TrustSet
-from cortex.votes.keys.agent_keys import get_receipts_path
-from cortex.votes.keys.keyring import EventSigner, sign
-from cortex.votes.receipts import receipt_file
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.agents.keys import AddAgentKey
+from cortex.trust.ops.agents.signing import read_admin_key
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.vote_checker import NewVote
+from cortex.trust.votes import events, policy
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import AgentRegistered, Ballot, KeyChanged, PolicySet, TrustSet
+from cortex.trust.votes.keys.agent_keys import get_receipts_path
+from cortex.trust.votes.keys.keyring import EventSigner, sign
+from cortex.trust.votes.receipts import receipt_file
 
 
 @pytest.fixture

@@ -17,9 +17,9 @@ from cortex.base.progress import ignore_progress
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
 from cortex.ledger.findings import Findings
-from cortex.votes import events
-from cortex.votes.policy import LINEAR, WEIGHTED, Policy
-from cortex.votes.verification import replay, replay_copy
+from cortex.trust.votes import events
+from cortex.trust.votes.policy import LINEAR, WEIGHTED, Policy
+from cortex.trust.votes.verification import replay, replay_copy
 from sampling import examples
 
 

@@ -8,7 +8,7 @@ import vote_replay
 from vote_kit import VoteLog
 
 from cortex.ledger.checkpoint import encode_base64
-from cortex.votes.policy import Policy
+from cortex.trust.votes.policy import Policy
 
 SEED = 20_261_121
 EVENTS = 1_500

@@ -10,10 +10,10 @@ from vote_kit import VoteLog, build_varied_log, codes, derive_key, digest_of, fo
 
 from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
-from cortex.votes import events
-from cortex.votes.events import Signed
-from cortex.votes.policy import LINEAR
-from cortex.votes.verification import key_validity, replay, replay_copy, signatures
+from cortex.trust.votes import events
+from cortex.trust.votes.events import Signed
+from cortex.trust.votes.policy import LINEAR
+from cortex.trust.votes.verification import key_validity, replay, replay_copy, signatures
 
 
 @pytest.fixture(scope="module")

@@ -6,8 +6,8 @@ from pathlib import Path
 from tests.ledger.test_timestamp import Authority, made_authority
 from tests.ledger.test_timestamp import serve_http as serving_stamps
 
-from cortex.ops.ledger.ledger import MakeCheckpoint
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint
 from memory_harness import Memory
 from suites import needs_program
 from witness_process import run_witness

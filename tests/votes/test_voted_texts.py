@@ -9,16 +9,16 @@ import pytest
 from tests.conftest import MemoryFactory
 
 from cortex.memory.model import StoredFact
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.verification import run, run_history, runner, votes_log
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.verification.run_history import VerificationRun, record_run
-from cortex.ops.verification.votes_log import VoteTask
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import VerifyVotes
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.votes.verification.replay_copy import open_blank
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.trust.ops.verification import run, run_history, runner, votes_log
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.verification.run_history import VerificationRun, record_run
+from cortex.trust.ops.verification.votes_log import VoteTask
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import VerifyVotes
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.votes.verification.replay_copy import open_blank
 from memory_harness import Memory
 
 
@@ -260,7 +260,7 @@ def test_worker_process_gives_the_same_report(memory: Memory) -> None:
 
     there = memory._runner.run(
         runner.run_in_worker(
-            "cortex.ops.verification.votes_log", task, votes_log.VotesExamined, lambda *at: seen.append(at)
+            "cortex.trust.ops.verification.votes_log", task, votes_log.VotesExamined, lambda *at: seen.append(at)
         )
     ).report
 

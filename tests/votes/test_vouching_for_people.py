@@ -7,12 +7,12 @@ from tests.votes.voting_team import team as team  # noqa: PLC0414 - a fixture
 
 import cortex
 from cortex.errors import Conflict, Locked, NotFound
-from cortex.ops.agents.agents import ListAgents
-from cortex.ops.agents.signing import get_admin_key_file
-from cortex.ops.agents.trust_level import TrustAgent
-from cortex.ops.agents.vouching import AGENTS_PER_PERSON_MAX
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.node.people import RemovePerson
+from cortex.trust.ops.agents.agents import ListAgents
+from cortex.trust.ops.agents.signing import get_admin_key_file
+from cortex.trust.ops.agents.trust_level import TrustAgent
+from cortex.trust.ops.agents.vouching import AGENTS_PER_PERSON_MAX
+from cortex.trust.ops.people.api_keys import RevokeKey
+from cortex.trust.ops.people.people import RemovePerson
 
 
 @pytest.fixture

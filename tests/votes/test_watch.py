@@ -13,16 +13,16 @@ import pytest
 from scheduled_checks import list_runs, run_checks_once, webhook
 
 import forked
+from cortex.admin.database_file import ReadStatus
 from cortex.base import metrics
 from cortex.ledger import chain, checkpoint
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.memory.runtime import alerts as runtime_alerts
 from cortex.memory.runtime.alerts import Alerts
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.verification.schedule import claim
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.verification.schedule import claim
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
 from memory_harness import Memory
 from witness_process import run_witness
 
@@ -126,7 +126,7 @@ def test_only_one_process_verifies_at_a_time(voted_memory: Memory) -> None:
     place = voted_memory.home / "verified"
     place.mkdir(parents=True)
     code = (
-        "import sys\nfrom pathlib import Path\nfrom cortex.ops.verification.schedule import claim\n"
+        "import sys\nfrom pathlib import Path\nfrom cortex.trust.ops.verification.schedule import claim\n"
         "with claim(Path(sys.argv[1])) as mine:\n    print(mine, flush=True); sys.stdin.readline()\n"
     )
     with forked.Popen(
@@ -354,7 +354,7 @@ def test_watch_stops_promptly_with_its_application(tmp_path: Path, memory_factor
 def test_process_can_exit_during_a_verification(tmp_path: Path) -> None:
     code = (
         "import sys, threading\nfrom pathlib import Path\nimport cortex\n"
-        "from cortex.ops.verification import runner, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"
+        "from cortex.trust.ops.verification import runner, schedule\nschedule.WATCH_LOOK_SECONDS = 0.01\n"
         "begun, real = threading.Event(), runner.run_in_worker\n"
         "async def in_worker(*given):\n    begun.set()\n    return await real(*given)\n"
         "runner.run_in_worker = in_worker\n"

@@ -9,17 +9,17 @@ import pytest
 from scheduled_checks import INVALID_UTF8, edit, list_alarms, list_runs, run_checks, run_checks_once
 from tests.conftest import MemoryFactory
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base import times
 from cortex.errors import Unavailable
 from cortex.ledger import checkpoint
 from cortex.ledger import verified_state as outside
 from cortex.ledger.checkpoint import Checkpoint
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.verification import facts_log, runner, votes_log
-from cortex.ops.verification.schedule import VerificationScheduler
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.verification import facts_log, runner, votes_log
+from cortex.trust.ops.verification.schedule import VerificationScheduler
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
 from memory_harness import Memory
 
 BOTH = [("transactions", 1, 0), ("votes", 1, 0)]

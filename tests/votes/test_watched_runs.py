@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 from scheduled_checks import list_runs, run_checks_once
 
+from cortex.admin.database_file import ReadStatus
 from cortex.base import metrics, times
 from cortex.base.progress import ignore_progress
 from cortex.errors import Internal
 from cortex.ledger import verified_state as outside
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.verification import facts_log, run, runner, votes_log
-from cortex.ops.verification.run_history import LastRun
-from cortex.ops.verification.votes_log import VoteTask
-from cortex.ops.votes.ballots import CastVote
+from cortex.trust.ops.verification import facts_log, run, runner, votes_log
+from cortex.trust.ops.verification.run_history import LastRun
+from cortex.trust.ops.verification.votes_log import VoteTask
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from cortex import backup as maintenance
 from cortex import settings
+from cortex.admin.database_file import Backup
 from cortex.base.progress import ignore_progress
-from cortex.ops.node.database_file import Backup
 from memory_harness import Memory
 
 

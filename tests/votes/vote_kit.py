@@ -18,12 +18,12 @@ from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.ledger import encoding, merkle
 from cortex.ledger.node_key import NodeKey
-from cortex.ops.verification.votes_log import VoteTask, VoteVerification, save_verified, verify
-from cortex.votes import apply, checkpoint_signing, events
-from cortex.votes import log as logs
-from cortex.votes.apply import Applied
-from cortex.votes.events import Event, Signed
-from cortex.votes.policy import LINEAR, WEIGHTED, Policy
+from cortex.trust.ops.verification.votes_log import VoteTask, VoteVerification, save_verified, verify
+from cortex.trust.votes import apply, checkpoint_signing, events
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.apply import Applied
+from cortex.trust.votes.events import Event, Signed
+from cortex.trust.votes.policy import LINEAR, WEIGHTED, Policy
 
 START = "2026-03-02T09:00:00.000000Z"
 TRIGGERS = ("vote_ledger_keep", "vote_ledger_stay")

@@ -6,11 +6,11 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.votes import apply, events
-from cortex.votes import log as logs
-from cortex.votes.events import Signed
-from cortex.votes.verification import replay_copy
-from cortex.votes.verification.replay import _DERIVED_TABLES, _format_order_by
+from cortex.trust.votes import apply, events
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import Signed
+from cortex.trust.votes.verification import replay_copy
+from cortex.trust.votes.verification.replay import _DERIVED_TABLES, _format_order_by
 
 _TABLES = {"vote_log": 1, "vote_ledger": 1, "vote_tree": 2, "vote_merkle_roots": 1, **_DERIVED_TABLES}
 # Omit the signature and the timestamp, which a node adds afterwards.

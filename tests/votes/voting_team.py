@@ -9,11 +9,11 @@ from tests.cluster.sync.sites import Site
 from tests.sign_in.people_tokens import PUBLIC_URL
 
 from cortex.base import times
-from cortex.memory.admission import people, policy
-from cortex.memory.facts import vote_target
 from cortex.memory.gate.project_access import EVERYWHERE
-from cortex.ops.agents.trust_level import AgentChange, Level, TrustAgent
 from cortex.server.headers import AGENT
+from cortex.trust.admission import people, policy
+from cortex.trust.ops.agents.trust_level import AgentChange, Level, TrustAgent
+from cortex.trust.votes import vote_target
 
 TOOLS = ("claude-code@laptop", "codex@laptop", "cursor@laptop")
 

@@ -26,7 +26,7 @@ from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.base.system.files import read_start
 from cortex.errors import Corrupt, Invalid, Unauthenticated, Unavailable
-from cortex.votes.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_OPS_MAX
+from cortex.trust.votes.keys.admin_key import PASSPHRASE_MEMORY_BYTES_MAX, PASSPHRASE_OPS_MAX
 
 CHUNK_BYTES = 1 << 20
 # 64 MiB fits a small device. Using more passes than libsodium's "moderate" preset partly offsets the lower memory.

@@ -5,9 +5,9 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from cortex.admin.backup_status import read_backup_status
 from cortex.backup.stored_backup import back_up_all
 from cortex.errors import CortexError, Invalid, Unavailable
-from cortex.ops.node.backup_status import read_backup_status
 from cortex.settings import Settings
 
 START_DELAY_SECONDS = 60

@@ -12,6 +12,7 @@ from typing import Annotated, Any
 
 from msgspec import Meta, Struct, structs
 
+from cortex.admin import restore_diff
 from cortex.app import get_default_actor
 from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
@@ -27,23 +28,23 @@ from cortex.db.connect import Tx, query_value
 from cortex.documents.entries import statements
 from cortex.documents.imports.import_changes import FileChangesImported, ImportedChange
 from cortex.documents.notes.changes import find_note_text
+from cortex.documents.stored import team
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import CortexError
 from cortex.ledger import chain
 from cortex.ledger.mark_entries import REWOUND
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.admission.actors import name_admitter
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines, withdrawal_records
-from cortex.memory.facts import lookup, marks, pins, team
+from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.facts.application_data import HIDDEN_PREFIX, PROGRESS_TYPE
 from cortex.memory.gate.time_view import compute_effective_now
-from cortex.memory.learned.messages import list_learned_ids, list_needed_spares, map_learned
-from cortex.memory.learned.records import revert_run
 from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.ops.facts.commands import open_spares, withdraw_learned
+from cortex.memory.ops.facts.replacing import record_again
+from cortex.memory.ops.private import moving, undone_shares
 from cortex.memory.projects import projects
-from cortex.memory.sessions import captured, hidden_turns, kept_sessions
 from cortex.memory.state_records import (
     CARRIED_DISMISSALS,
     DROPPED_RETRACTIONS,
@@ -59,21 +60,22 @@ from cortex.memory.state_records import (
     carry_records,
 )
 from cortex.memory.versions import dismissals, histories, replacements
-from cortex.ops import fields, journal, kept_turns
-from cortex.ops.facts.commands import open_spares, withdraw_learned
-from cortex.ops.facts.project_policy import write_policy_mark
-from cortex.ops.facts.replacing import record_again
-from cortex.ops.node import restore_diff
-from cortex.ops.node.roles import SCOPE_ROLES
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import has_key_holders, merge_scope, read_records
-from cortex.ops.private import moving, undone_shares
-from cortex.ops.sync import hub
+from cortex.ops import fields, journal
+from cortex.sessions.kept import captured, hidden_turns, kept_sessions
+from cortex.sessions.learned.messages import list_learned_ids, list_needed_spares, map_learned
+from cortex.sessions.learned.records import revert_run
+from cortex.sessions.ops import kept_turns
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
-from cortex.votes import events
-from cortex.votes import log as logs
-from cortex.votes.events import AdminRotated, Event, KeyChanged, TrustSet
+from cortex.sync.ops.hub import hub
+from cortex.sync.state import hub_state
+from cortex.trust.access.api_key_records import has_key_holders, merge_scope, read_records
+from cortex.trust.admission.actors import name_admitter
+from cortex.trust.ops.admission.project_policy import write_policy_mark
+from cortex.trust.ops.people.roles import SCOPE_ROLES
+from cortex.trust.votes import events
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import AdminRotated, Event, KeyChanged, TrustSet
 
 _REPLACED_KEYS = "replaced.api_key WHERE id NOT IN (SELECT id FROM replaced.oauth_grant)"
 _DROPPED_KEYS = f"SELECT name FROM {_REPLACED_KEYS} AND revoked_at IS NULL AND id NOT IN (SELECT id FROM main.api_key)"

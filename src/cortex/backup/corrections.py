@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.admin.restore_diff import RESTORE_REPORTED_MAX
 from cortex.backup.later_changes import CHANGED, LaterChanges, Removal
 from cortex.backup.restore_record import read_current_text, record_renumbered
 from cortex.backup.sides import Version, list_revisions, read_version, select_ids
@@ -19,26 +20,26 @@ from cortex.base.plurals import format_count
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
+from cortex.documents.stored import file_parts, team
 from cortex.errors import CortexError
 from cortex.ledger import attribution
 from cortex.ledger.mark_entries import ADMITTED
-from cortex.memory.admission.disputes import IS_DISPUTED
 from cortex.memory.changes import bulk_insert, facts
-from cortex.memory.facts import application_data, file_parts, lookup, marks, pins, team, vote_target
+from cortex.memory.facts import application_data, lookup, marks, pins
 from cortex.memory.gate import audience, unvouched
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.model import PROPOSAL_KEY, Fact
-from cortex.memory.sessions import captured, turns
+from cortex.memory.ops.facts import replacing
+from cortex.memory.ops.facts.copying import copy_revision
 from cortex.memory.state_records import DEVICES
 from cortex.memory.versions import histories, replacements
-from cortex.ops.facts import replacing
-from cortex.ops.facts.copying import copy_revision
-from cortex.ops.node.restore_diff import RESTORE_REPORTED_MAX
+from cortex.sessions.kept import captured, turns
 from cortex.settings import Settings
-from cortex.votes import events
-from cortex.votes import log as logs
-from cortex.votes.keys.keyring import EventSigner
+from cortex.trust.admission.disputes import IS_DISPUTED
+from cortex.trust.votes import events, vote_target
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.keys.keyring import EventSigner
 
 # Cortex or an application maintains these, so a new revision is no correction.
 _MAINTAINED_TYPES = ("episode", "pattern", turns.TYPE, *application_data.TYPES)

@@ -12,13 +12,13 @@ from typing import BinaryIO
 
 import apsw
 
+from cortex.admin.private_backups import create_container, pack_personal_files
 from cortex.backup.work_folder import make_work_folder
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
 from cortex.errors import Invalid
-from cortex.ops.node.private_backups import create_container, pack_personal_files
-from cortex.ops.node_state.code_files import add_work_files
+from cortex.ops.code_files import add_work_files
 from cortex.settings import SETTINGS, Settings, state_files, value_types
 
 DATABASE = "database"

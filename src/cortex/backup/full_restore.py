@@ -8,6 +8,7 @@ from pathlib import Path, PurePosixPath
 import apsw
 from msgspec import structs
 
+from cortex.admin import private_backups
 from cortex.backup import full_backup
 from cortex.backup.archive import decrypt_files, read_chunks
 from cortex.backup.carry_over import HUB_UNSET
@@ -26,10 +27,9 @@ from cortex.backup.storage.locations import Storage, open_location
 from cortex.base.progress import Progress
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.memory.state_records import HUB_INFO
-from cortex.ops.node import private_backups
 from cortex.settings import CONFIG_FILE, SETTINGS, Settings, state_files, toml_file
 from cortex.settings.settings import SETTINGS_FILE_BYTES_MAX
-from cortex.votes.receipts import receipt_file
+from cortex.trust.votes.receipts import receipt_file
 
 _CONFIG = f"home/{CONFIG_FILE}"
 _HUB = "beside/hub/"

@@ -15,16 +15,17 @@ from cortex.backup.sides import Side, Version, list_revisions, list_unretracted,
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.documents.entries import statements
+from cortex.documents.stored import file_parts, team
 from cortex.ledger.mark_entries import CONTINUED_BY
-from cortex.memory.facts import file_parts, lookup, team
+from cortex.memory.facts import lookup
 from cortex.memory.gate.audience import find_first_writer
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.messages.rules import WITHDRAWN
 from cortex.memory.model import Fact
 from cortex.memory.projects import private_record, projects
 from cortex.memory.review import undo_log
-from cortex.memory.sessions import captured
 from cortex.memory.versions import histories, moves, replacements
+from cortex.sessions.kept import captured
 from cortex.settings.project_detection import USER
 
 _SHARE_SECONDS_MAX = 60

@@ -4,11 +4,11 @@ from msgspec import structs
 
 from cortex.backup.sides import Side, select_ids
 from cortex.db.connect import Tx
-from cortex.memory.admission import policy
-from cortex.memory.admission.policy import AdmissionRule
 from cortex.memory.gate import includes
 from cortex.memory.projects.projects import IN_USE, list_renames
 from cortex.memory.state_records import HUB_INFO, IncludeRule
+from cortex.trust.admission import policy
+from cortex.trust.admission.policy import AdmissionRule
 
 UNKNOWN_POLICY = (
     "cannot tell whether projects became reviewed since the backup; check `cortex projects`, and run"

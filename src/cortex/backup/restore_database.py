@@ -11,6 +11,8 @@ import apsw
 import msgspec
 from msgspec import Meta, Struct, structs
 
+from cortex.admin import private_backups, restore_diff
+from cortex.admin.restore_diff import RestoreDiff, RevertedChange
 from cortex.app import get_default_actor, open_app, open_private_app
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarryOver, Dropped
@@ -36,21 +38,19 @@ from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedState
 from cortex.memory.erasure import withdrawal_records
 from cortex.memory.facts import counts
+from cortex.memory.index import full_text, hnsw
+from cortex.memory.ops.erasure import received
 from cortex.memory.projects import hidden_facts, private_record
 from cortex.memory.state_records import IS_PRIVATE
 from cortex.ops import journal
-from cortex.ops.agents import signing
 from cortex.ops.client.recent_writes import COPY_DAYS
-from cortex.ops.erasure import received
-from cortex.ops.node import private_backups, restore_diff
-from cortex.ops.node.restore_diff import RestoreDiff, RevertedChange
-from cortex.ops.node_state.api_key_records import has_key_holders
-from cortex.ops.verification import restorable
-from cortex.ops.votes import log
-from cortex.retrieval.index import full_text, hnsw
 from cortex.settings import Settings, kept_copies, unkept
 from cortex.settings.uploads import locate_uploads
-from cortex.votes import log as logs
+from cortex.trust.access.api_key_records import has_key_holders
+from cortex.trust.ops.agents import signing
+from cortex.trust.ops.verification import restorable
+from cortex.trust.ops.votes import log
+from cortex.trust.votes import log as logs
 
 # One of the two databases.
 type Part = Literal["shared", "private"]
@@ -624,7 +624,7 @@ def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | Non
     if current is None and _describe_member(copy) is None:
         return None
     # Imported here so that a standalone database never loads cluster code.
-    from cortex.cluster.consensus.restore import prepare_member_restore
+    from cortex.sync.consensus.restore import prepare_member_restore
 
     return prepare_member_restore(stack, settings.db, current, _describe_member(copy))
 

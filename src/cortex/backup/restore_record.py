@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
+from cortex.admin.restore_diff import RESTORE_REPORTED_MAX
 from cortex.backup.sides import Side, read_version, select_ids
 from cortex.base import times
 from cortex.base.plurals import format_count
@@ -10,7 +11,6 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.versions import histories
 from cortex.ops import journal
-from cortex.ops.node.restore_diff import RESTORE_REPORTED_MAX
 
 # A backup without a ledger is as old as its database.
 _INSERT_RESTORE = (

@@ -6,7 +6,7 @@ from msgspec import Meta, Struct
 
 from cortex.backup.sides import Side
 from cortex.base import times
-from cortex.ops.node_state.api_key_records import IS_API_KEY, VALID
+from cortex.trust.access.api_key_records import IS_API_KEY, VALID
 
 _KEYS = (
     "SELECT 'api_key', name, name, group_concat(DISTINCT scope), max(last_used_at) FROM main.api_key"

@@ -10,18 +10,19 @@ import msgspec
 from cortex.base import times
 from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, query_value
-from cortex.ledger.exchange.heads import parse_size
+from cortex.documents.stored import file_parts, team
 from cortex.ledger.mark_entries import UNDO_STEP, is_of_kind_sql
 from cortex.memory.changes.facts import IS_UNDONE
-from cortex.memory.checks import fact_texts
-from cortex.memory.facts import file_parts, marks, team
+from cortex.memory.facts import marks
 from cortex.memory.gate.audience import FIRST_KEY, IS_COPY
 from cortex.memory.gate.time_view import compute_effective_now
-from cortex.memory.sessions import captured, kept_sessions, turns
 from cortex.memory.state_records import CARRIED_DISMISSALS, DROPPED_RETRACTIONS, HUB_INFO
 from cortex.memory.versions import histories, moves, slots
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import VALID
+from cortex.sessions.kept import captured, kept_sessions, turns
+from cortex.sync.exchange.heads import parse_size
+from cortex.sync.state import hub_state
+from cortex.trust.access.api_key_records import VALID
+from cortex.trust.texts import fact_texts
 
 _VERSIONS = (
     "SELECT r.fact_id, r.project_id, r.content, r.key, r.source, r.meta, r.valid_from, r.valid_until, r.recorded_at,"

@@ -4,8 +4,8 @@ from cortex.backup.sides import Side
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_integer, query_value
-from cortex.ops.node_state import grants
 from cortex.settings import Settings
+from cortex.trust.access import grants
 
 _UNKNOWN_REMOVALS = (
     "cannot tell which people were removed since the backup, so they can sign in again if the provider lets them;"

@@ -13,12 +13,12 @@ from cortex.ledger.attribution import KeySpan, UsedKey
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.facts import change_order, change_versions
 from cortex.ops import journal
-from cortex.ops.agents import signing
 from cortex.settings import Settings
-from cortex.votes import checkpoint_signing as votes_signing
-from cortex.votes import log as logs
-from cortex.votes.events import VERSION, AdminRotated, Event
-from cortex.votes.keys.keyring import EventSigner, make_signer, sign
+from cortex.trust.ops.agents import signing
+from cortex.trust.votes import checkpoint_signing as votes_signing
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import VERSION, AdminRotated, Event
+from cortex.trust.votes.keys.keyring import EventSigner, make_signer, sign
 
 
 class CarriedChange(Struct, frozen=True):
@@ -53,7 +53,7 @@ def record_change(
         attribution.append(tx, [KeySpan(state.origin, log.opened.size, state.size - 1, api_key)], key)
     if change_order.is_merged(tx):
         # Imported here because a standalone database never needs it.
-        from cortex.memory.replication.settle import settle_own_entries
+        from cortex.sync.replication.settle import settle_own_entries
 
         settle_own_entries(tx, state.id, log.opened.size)
 

@@ -8,6 +8,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from cortex.admin import backup_status
+from cortex.admin.private_backups import PRIVATE_ONLY_NOTE
 from cortex.app import open_app
 from cortex.backup.archive import encrypt_files
 from cortex.backup.full_backup import BackupContent, open_database
@@ -21,11 +23,9 @@ from cortex.db.backup import read_memory_id
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.projects import private_record
-from cortex.ops.node import backup_status
-from cortex.ops.node.private_backups import PRIVATE_ONLY_NOTE
-from cortex.ops.node_state.code_files import has_only_code
-from cortex.ops.verification.restorable import find_restore_error
+from cortex.ops.code_files import has_only_code
 from cortex.settings import Settings, kept_copies
+from cortex.trust.ops.verification.restorable import find_restore_error
 
 
 class FullBackup(Struct, frozen=True, kw_only=True):

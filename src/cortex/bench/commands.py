@@ -28,9 +28,9 @@ from cortex.bench.figures import Figure
 from cortex.bench.mcp_client import run_server, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.ops.search.embed import EmbedFacts
-from cortex.retrieval.embed import choose
+from cortex.hooks import error_log
+from cortex.memory.embed import choose
+from cortex.memory.ops.search.embed import EmbedFacts
 
 _FILES = 1_500
 _FILES_QUICK = 6

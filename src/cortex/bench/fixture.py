@@ -13,7 +13,7 @@ from cortex.base import limits
 from cortex.bench import probe_process
 from cortex.bench.corpus import Text
 from cortex.client.opening import open_routed_app
-from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
 from cortex.settings import Settings
 
 

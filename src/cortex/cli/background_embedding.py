@@ -23,7 +23,7 @@ _NICE = 10
 
 def is_possible(settings: Settings) -> bool:
     """Check that the embedder is set up, and that the user has not turned background processes off."""
-    from cortex.retrieval.embed import choose  # `cortex stop` does not need it
+    from cortex.memory.embed import choose  # `cortex stop` does not need it
 
     return resident.is_enabled(settings) and choose.explain_unavailable(settings) is None
 
@@ -89,7 +89,7 @@ def _embed_pending(folder: Path) -> None:
     with path.open("rb") as file, file_lock.hold_lock(file.fileno(), path, seconds=EMBEDDING_SECONDS_MAX):
         import asyncio  # imported after taking the lock, so that `status` sees the process at once
 
-        from cortex.integrations.hooks.save import index_new_facts
+        from cortex.hooks.save import index_new_facts
 
         asyncio.run(index_new_facts(settings, for_ms=EMBEDDING_SECONDS_MAX * 1_000))
 

@@ -12,8 +12,8 @@ from cortex.cli.click_classes import read_globals
 from cortex.cli.run import call_operation
 from cortex.errors import CortexError
 from cortex.memory.model import KNOWN_TYPES
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.facts.read import ListFacts
 
 # Ids, types and tags are taken from this many of the most recently changed facts.
 _RECENT_FACTS = 200

@@ -25,8 +25,8 @@ from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.client.history.notices import announce_history
 from cortex.client.history.record import ServerHistory, format_key
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.ops.client.recent_writes import COPY_DAYS
-from cortex.ops.facts.read import ListFacts
 from cortex.settings import Loaded, Settings, get_default_project, resolve
 from cortex.settings.connections import (
     Connection,

@@ -9,19 +9,19 @@ from cortex.app import get_default_actor
 from cortex.base.system.agent_shell import list_calling_clients
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
-from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.background import backlog
+from cortex.memory.embed import choose
 from cortex.memory.projects import private_record
 from cortex.ops.operation import Operation, Request
-from cortex.retrieval.embed import choose
 from cortex.server import node_file
 from cortex.settings import Settings, get_default_project
 from cortex.settings.value_types import Secret
+from cortex.trust.admission.policy import has_reviewed
 
 if TYPE_CHECKING:
-    from cortex.ops.facts.write import StoreFact, StoreFacts
-    from cortex.ops.node.people_adding import AddedPerson
-    from cortex.ops.search.recall import Recall
+    from cortex.memory.ops.facts.write import StoreFact, StoreFacts
+    from cortex.memory.ops.search.recall import Recall
+    from cortex.trust.ops.people.people_adding import AddedPerson
 
 
 def find_node_settings(settings: Settings) -> Settings | None:
@@ -49,7 +49,7 @@ def add_member_secret(settings: Settings, operation: Operation) -> Settings:
 
 def offer_node_url(settings: Settings, added: AddedPerson) -> AddedPerson:
     """Offer a new person the address of this database's server, if it runs."""
-    from cortex.ops.node.people_adding import offer_url  # no other command needs it
+    from cortex.trust.ops.people.people_adding import offer_url  # no other command needs it
 
     node = node_file.find_node(settings.db)
     # A server with only MCP takes no connections, and a configured host name is of more use than a local address.
@@ -69,7 +69,7 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
     if declared.local_server == "briefing":
         return structs.replace(request, max_tokens=cast("Recall", request).max_tokens or settings.recall_tokens)
     if declared.is_store and cast("StoreFact", request).detect_preference is None:
-        from cortex.ops.facts.preferences import detects_by_default  # only a store needs it
+        from cortex.memory.ops.facts.preferences import detects_by_default  # only a store needs it
 
         return structs.replace(request, detect_preference=detects_by_default("cli", settings))
     if declared.local_server == "audit":
@@ -80,7 +80,7 @@ def prepare_forwarded_request(settings: Settings, request: Request[Any]) -> Requ
 def _may_be_private(settings: Settings, request: StoreFact | StoreFacts) -> bool:
     if getattr(request, "private", False) or private_record.find_loss(settings):
         return True
-    from cortex.ops.private.personal import may_be_personal  # only a store needs it
+    from cortex.memory.ops.private.personal import may_be_personal  # only a store needs it
 
     if may_be_personal(request, settings, "cli", get_default_project(settings, None)):
         return True

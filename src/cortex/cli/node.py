@@ -14,15 +14,14 @@ from typing import TYPE_CHECKING, Any, cast
 from starlette.types import ASGIApp
 from uvicorn.middleware.proxy_headers import ProxyHeadersMiddleware
 
+from cortex.admin import disk_reserve
 from cortex.app import App
 from cortex.base.system import machine
 from cortex.client.opening import open_routed_app, route_connected
 from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
-from cortex.ops.node import api_keys, disk_reserve
-from cortex.ops.private import earlier_prompts
-from cortex.ops.sync.hub import apply_hub_settings
+from cortex.memory.ops.private import earlier_prompts
 from cortex.server import cache_warmup, node_file, server, tls
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
@@ -41,6 +40,8 @@ from cortex.server.rest.health import HealthPart
 from cortex.server.rest.metrics import MetricsPart
 from cortex.server.router import PathRouter, PortRouter, RootRouter
 from cortex.settings import Settings
+from cortex.sync.ops.hub.hub import apply_hub_settings
+from cortex.trust.ops.people import api_keys
 
 if TYPE_CHECKING:
     from cortex.postgres.store import PostgresStore

@@ -8,11 +8,11 @@ from msgspec import structs
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.base.system.invocation import ENVIRON, get_current_folder
+from cortex.hooks.instruction_files import InstructionFiles
 from cortex.integrations.config_paths import MachinePaths
 from cortex.integrations.find_clients import find_clients
-from cortex.integrations.hooks.instruction_files import InstructionFiles
 from cortex.memory.recall.briefings import Briefing, Recalled, restore_fact
-from cortex.memory.sessions import captured
+from cortex.sessions.kept import captured
 from cortex.settings import Settings, document_naming
 from cortex.settings.project_detection import USER
 

@@ -30,8 +30,8 @@ from cortex.dispatch.invoke import PartialRead, decode, invoke
 from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
 from cortex.memory.model import KNOWN_TYPES, StoredFact
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
+from cortex.ops.code_files import has_only_code
 from cortex.ops.context import Context
-from cortex.ops.node_state.code_files import has_only_code
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.parts import PartSlot
 from cortex.settings import Settings, holds_projects, known_folders
@@ -40,10 +40,10 @@ from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
     from cortex.documents.imports.import_files import ImportFiles, ImportReport
+    from cortex.memory.ops.facts.read import FactPage
     from cortex.memory.recall.briefings import Briefing
-    from cortex.ops.facts.read import FactPage
-    from cortex.ops.node.people_adding import AddedPerson
-    from cortex.ops.sync.hub import SetHub
+    from cortex.sync.ops.hub.hub import SetHub
+    from cortex.trust.ops.people.people_adding import AddedPerson
 
 
 USER_ID_HINT = "check the user's id, which must match exactly, and --user-prefix; a listed name needs --user-project"
@@ -109,7 +109,7 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
 
 def _warn_of_lost_access(settings: Settings) -> None:
     """Warn if the command has revoked the connection's own API key or sign-in."""
-    from cortex.ops.node.api_keys import ReadKeyInfo  # few commands change access
+    from cortex.trust.ops.people.api_keys import ReadKeyInfo  # few commands change access
 
     try:
         call_operation(settings, ReadKeyInfo())
@@ -129,7 +129,7 @@ def _confirm_hub(settings: Settings, request: SetHub) -> bool:
     """At a terminal, ask before projects leave for the first time. A running agent would sync them at once."""
     if request.dry_run or settings.url is not None or settings.hub_file.exists() or not terminal.is_interactive():
         return True
-    from cortex.ops.sync.leaving import describe_leaving  # no other command needs it
+    from cortex.sync.ops.hub.leaving import describe_leaving  # no other command needs it
 
     leaving = call_operation(settings, structs.replace(request, dry_run=True)).leaving
     terminal.note(map(terminal.one_line, describe_leaving(leaving)))
@@ -140,7 +140,7 @@ def _confirm_hub(settings: Settings, request: SetHub) -> bool:
 
 
 def note_team_memory(settings: Settings) -> list[str]:
-    from cortex.integrations.hooks import team_offer  # everyday commands do not need it
+    from cortex.hooks import team_offer  # everyday commands do not need it
 
     return team_offer.list_offers(settings, get_current_folder())
 
@@ -182,7 +182,7 @@ def follow_project(settings: Settings) -> str:
     location = locate_project(settings, get_current_folder())
     if location.rename_to is not None:
         require_own_process()
-        from cortex.ops.facts.projects import RenameProject  # a project is rarely renamed
+        from cortex.memory.ops.facts.projects import RenameProject  # a project is rarely renamed
 
         try:
             call_operation(settings, RenameProject(old=location.name, new=location.rename_to))
@@ -197,7 +197,7 @@ def follow_project(settings: Settings) -> str:
         and _is_on_server(settings, location.name)
         and (entry := known_folders.record_folder(settings, get_current_folder()))
     ):
-        from cortex.ops.facts.projects import ListProjects
+        from cortex.memory.ops.facts.projects import ListProjects
 
         try:
             in_use = {project.name for project in call_operation(settings, ListProjects()).projects if project.facts}
@@ -227,7 +227,7 @@ def _dispatch(
     if settings.postgres_url is not None:
         return _run_on_postgres(settings, operation, request)
     if operation.serving.changes_access and settings.url is None:
-        from cortex.ops.node import disk_reserve  # no other command needs it
+        from cortex.admin import disk_reserve  # no other command needs it
 
         disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
     if settings.url is not None:
@@ -251,7 +251,7 @@ def _import_with_local_server(
     settings: Settings, operation: Operation, request: ImportFiles, stream: _Stream
 ) -> Struct:
     """Read the files in this process, where their paths are valid, and let the server embed the facts."""
-    from cortex.ops.search.embed import EmbedFacts  # no other command needs it
+    from cortex.memory.ops.search.embed import EmbedFacts  # no other command needs it
 
     report = cast(
         "ImportReport", _run_on_database(structs.replace(settings, embedder_kind="none"), operation, request, stream)
@@ -292,7 +292,7 @@ def _find_unasked_server(settings: Settings, project: str) -> str | None:
     """Return the server of the current folder's project, if `project` is neither connected nor on this machine."""
     if not settings.has_connections or project == USER:
         return None
-    from cortex.ops.facts.projects import ListProjects  # most machines have no connections
+    from cortex.memory.ops.facts.projects import ListProjects  # most machines have no connections
     from cortex.settings.connections import find_connection, ignore_connections
 
     if find_connection(settings, project) is not None:
@@ -333,7 +333,7 @@ def _run_on_database(
 ) -> Struct:
     use = request.opens(operation.file)
     if operation.steps.removes == "erase" and settings.db == settings.home / "cortex.db":
-        from cortex.ops.erasure.plan import has_clients  # only an erasure needs it
+        from cortex.memory.ops.erasure.plan import has_clients  # only an erasure needs it
 
         if has_clients(settings):  # their transcripts may have the text
             use = "made"

@@ -12,6 +12,7 @@ import apsw
 import click
 from msgspec import Struct, structs
 
+from cortex.admin.database_file import ReadStatus, Status
 from cortex.base import limits, resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder, require_own_process
@@ -25,17 +26,16 @@ from cortex.cli.run import call_operation, encode_json, note_team_memory, print_
 from cortex.db.connect import Tx, connect_reader
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Forbidden
+from cortex.memory.embed import choose
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.projects import private_record
 from cortex.memory.state_records import DEVICES
-from cortex.ops.node.database_file import ReadStatus, Status
-from cortex.ops.subscriptions.state import SubscriptionState
-from cortex.retrieval.embed import choose
 from cortex.settings import Settings, get_default_project, off_switch
 from cortex.settings.project_detection import USER
 from cortex.settings.settings import PAUSE_FILE
+from cortex.sync.ops.subscriptions.state import SubscriptionState
 
 if TYPE_CHECKING:
     from cortex.settings.connections import Connection
@@ -204,7 +204,7 @@ def _has_devices(settings: Settings) -> bool:
 
 def _add_connections(settings: Settings, status: Status, sharing: ProjectSharing) -> Status:
     """Fill in `sharing`. Return the status with counts that leave out the hidden local copies."""
-    from cortex.ops.review.model import ListReview  # most machines have no connections
+    from cortex.memory.ops.review.model import ListReview  # most machines have no connections
     from cortex.settings.connections import bind_settings, list_connections
 
     connections = list_connections(settings)

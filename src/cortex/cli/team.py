@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
+from cortex.admin.database_file import InitNode
 from cortex.app import get_default_actor
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
@@ -18,6 +19,7 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.client.following import open_access
 from cortex.documents.following import sharing as shared_memory
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.team import clone, refresh, sharing
 from cortex.documents.team.model import TEAM_SHARE_MAX, TeamUpdate
 from cortex.documents.team.sharing import SharedFiles
@@ -25,11 +27,9 @@ from cortex.documents.watchlist import sources
 from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import CortexError, Forbidden, NotFound, TooLarge
 from cortex.git.program import Git
-from cortex.integrations.hooks import team_offer
-from cortex.integrations.hooks.events import bind_folder
-from cortex.memory.facts.team import TEAM_FOLDER
+from cortex.hooks import team_offer
+from cortex.hooks.events import bind_folder
 from cortex.ops import refuse_secrets
-from cortex.ops.node.database_file import InitNode
 from cortex.settings import Settings, project_detection
 from cortex.settings.connections import bind_settings, ignore_connections
 

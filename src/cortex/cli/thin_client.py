@@ -242,7 +242,7 @@ def _probe_path(path: str) -> tuple[int, int]:
 def _launch_commands(launches: list[Any]) -> None:
     from contextlib import suppress  # few hooks start a process
 
-    from cortex.integrations.hooks.background import launch_command
+    from cortex.hooks.background import launch_command
 
     for launch in launches:
         with suppress(OSError):  # the items stay queued for the next hook to save

@@ -10,8 +10,8 @@ from cortex.cli import terminal
 from cortex.cli.run import call_operation
 from cortex.db.connect import connect_reader, query_integer
 from cortex.errors import CortexError
+from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.projects import private_record
-from cortex.ops.facts.projects import ListProjects
 from cortex.server import node_file
 from cortex.settings import Settings
 from cortex.settings.connections import locate_connections

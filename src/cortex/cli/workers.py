@@ -16,7 +16,6 @@ from cortex.base.system import machine
 from cortex.cli import node
 from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid, Unavailable
-from cortex.ops.sync.hub import apply_hub_settings
 from cortex.server import node_file, server, tls
 from cortex.server.authentication import Authenticator, create_owner_secret
 from cortex.server.node_file import NodeAddress
@@ -29,6 +28,7 @@ from cortex.server.workers.supervisor import Supervisor
 from cortex.server.workers.totals import WorkerTotals
 from cortex.server.workers.turns import install_turns
 from cortex.settings import Settings
+from cortex.sync.ops.hub.hub import apply_hub_settings
 
 # How often a worker publishes its metrics, and checks whether another has forgotten a fact.
 UPKEEP_SECONDS = 0.25

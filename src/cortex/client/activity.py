@@ -4,15 +4,18 @@ import asyncio
 
 from msgspec import structs
 
+from cortex.admin.database_file import Status
 from cortex.base import times
 from cortex.base.request_base import Run
 from cortex.base.system.machine import build_local_agent_name
-from cortex.memory.activity.joining import IDLE_SECONDS, JoinedSession
-from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.gate.project_access import EVERYWHERE
-from cortex.ops.activity import deliveries, sessions
-from cortex.ops.activity.clients import list_clients, sort_clients
-from cortex.ops.activity.model import (
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.ops.permissions import EVERYTHING
+from cortex.sessions.activity.joining import IDLE_SECONDS, JoinedSession
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.ops.activity import deliveries, sessions
+from cortex.sessions.ops.activity.clients import list_clients, sort_clients
+from cortex.sessions.ops.activity.model import (
     SESSIONS_MAX,
     Activity,
     ActivityEvent,
@@ -23,9 +26,6 @@ from cortex.ops.activity.model import (
     LookUpToldFacts,
     ToldRevision,
 )
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.node.database_file import Status
-from cortex.ops.permissions import EVERYTHING
 from cortex.settings import Settings
 
 

@@ -11,17 +11,17 @@ from msgspec import structs
 from cortex.base import ids, times
 from cortex.base.system import files, private_files
 from cortex.errors import CortexError, Forbidden, NotFound, Unavailable
-from cortex.ops.agents import key_rotation, trust_level
-from cortex.ops.agents.agents import AddAgent, AgentView, ShowAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import ALL, AgentChange, Change, TrustAgent
 from cortex.ops.client.vote_signing import LocalSigner
-from cortex.ops.votes.log import InitVoteLog
-from cortex.ops.votes.submit_event import SubmitEvent, SubmittedEvent
-from cortex.votes import events
-from cortex.votes.events import AgentRegistered, KeyChanged
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, make_signer, sign
+from cortex.trust.ops.agents import key_rotation, trust_level
+from cortex.trust.ops.agents.agents import AddAgent, AgentView, ShowAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import ALL, AgentChange, Change, TrustAgent
+from cortex.trust.ops.votes.log import InitVoteLog
+from cortex.trust.ops.votes.submit_event import SubmitEvent, SubmittedEvent
+from cortex.trust.votes import events
+from cortex.trust.votes.events import AgentRegistered, KeyChanged
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.keyring import EventSigner, make_signer, sign
 
 
 async def add(local_signer: LocalSigner, request: AddAgent) -> AgentChange:

@@ -23,16 +23,16 @@ from cortex.client.lifetime import LearnOption, MemoryLifetime
 from cortex.client.user_memory import SyncUserMemory, UserMemory
 from cortex.errors import Invalid
 from cortex.memory.messages.shapes import ChatInput
+from cortex.memory.ops.facts.messages import AddedMessages, add_messages
+from cortex.memory.ops.users.requests import AddUserMessages, NarrowedRequest
 from cortex.methods import Methods, SyncMethods
-from cortex.ops.facts.messages import AddedMessages, add_messages
 from cortex.ops.operation import Request
-from cortex.ops.users.requests import AddUserMessages, NarrowedRequest
 
 if TYPE_CHECKING:
     from cortex.client.client import Client
     from cortex.client.lifetime import OpenMemory
-    from cortex.learning.model import LearnReport
-    from cortex.retrieval.embed.embedder import Embedder
+    from cortex.memory.embed.embedder import Embedder
+    from cortex.sessions.learning.model import LearnReport
 
 
 _URL = re.compile("https?://", re.IGNORECASE)

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Any
 from cortex.app import App
 from cortex.base.system.loop_thread import LoopThread
 from cortex.errors import Invalid, Unavailable, make_closed_error
-from cortex.learning.background import STOP_SECONDS, BackgroundLearner, LearningSite, choose_poll_seconds
-from cortex.learning.messages import Ask
-from cortex.learning.models import failures
-from cortex.learning.models.choosing import choose_application_model
-from cortex.memory.learned.queue import open_queue
-from cortex.ops.cluster.status import read_status
 from cortex.ops.context import Context
+from cortex.sessions.learned.queue import open_queue
+from cortex.sessions.learning.background import STOP_SECONDS, BackgroundLearner, LearningSite, choose_poll_seconds
+from cortex.sessions.learning.messages import Ask
+from cortex.sessions.learning.models import failures
+from cortex.sessions.learning.models.choosing import choose_application_model
 from cortex.settings import Settings
+from cortex.sync.ops.cluster.status import read_status
 
 if TYPE_CHECKING:
     from cortex.postgres.store import PostgresStore

@@ -7,16 +7,16 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.admin import private_backups
+from cortex.admin.database_file import BackedUp, Backup
 from cortex.base import times
 from cortex.base.progress import ignore_progress
 from cortex.db import backup
 from cortex.db.connect import Tx
 from cortex.errors import Corrupt, Forbidden
 from cortex.memory.projects import private_record
-from cortex.ops.node import private_backups
-from cortex.ops.node.database_file import BackedUp, Backup
-from cortex.ops.verification.restorable import find_restore_error
 from cortex.settings import Settings, kept_copies
+from cortex.trust.ops.verification.restorable import find_restore_error
 
 
 async def back_up(settings: Settings, request: Backup, on_node: Callable[[Backup], Awaitable[BackedUp]]) -> BackedUp:

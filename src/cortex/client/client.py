@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 import httpx2
 from msgspec import Struct, structs
 
+from cortex.admin.health import health
 from cortex.app import App, create_context_without_database, get_default_actor, open_private_app
 from cortex.base import limits
 from cortex.base.progress import Progress, ignore_progress
@@ -37,6 +38,7 @@ from cortex.documents import renames
 from cortex.documents.formats.sources.collect import SourceFile
 from cortex.documents.watchlist import sources
 from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, Unavailable
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
 from cortex.memory.projects import private_record, project_aliases
 from cortex.ops import file_fields
 from cortex.ops.calls import add_notes
@@ -44,16 +46,14 @@ from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
-from cortex.ops.facts.projects import ListProjects, RenameProject
-from cortex.ops.node.api_keys import ReadKeyInfo
-from cortex.ops.node.health import health
 from cortex.ops.operation import Operation, Request
-from cortex.ops.verification import offline_verifier
 from cortex.server.headers import HEADS
 from cortex.server.multipart import MultipartWriter
 from cortex.settings import Settings, get_default_project
 from cortex.settings.connections import Connection, apply_connection, refuse_unbound
 from cortex.settings.project_detection import USER, find_subfolder
+from cortex.trust.ops.people.api_keys import ReadKeyInfo
+from cortex.trust.ops.verification import offline_verifier
 
 if TYPE_CHECKING:
     from cortex.client.history.witness import Witness

@@ -18,15 +18,15 @@ from cortex.documents.formats.detect import detect
 from cortex.documents.formats.items import Item
 from cortex.documents.formats.sources.collect import SourceFile
 from cortex.documents.imports.import_request import FileImported, ImportFiles, report_unread
+from cortex.documents.stored import file_parts
 from cortex.errors import CortexError
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import file_parts
 from cortex.memory.model import RevisionContent
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.versions import histories
 from cortex.ops import fields
-from cortex.ops.facts.read import ListFacts
 from cortex.settings import Settings
 from cortex.settings.uploads import ServerUploads, read_uploads
 

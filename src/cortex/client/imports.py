@@ -23,8 +23,8 @@ from cortex.documents.imports.import_request import FileImported, ImportFiles, I
 from cortex.documents.imports.memory_access import run_import
 from cortex.documents.imports.renamed_folders import build_folder_naming, refuse_other_repositories, refuse_second_names
 from cortex.errors import CortexError, Invalid
+from cortex.memory.ops.export import private_labels
 from cortex.memory.projects import private_record
-from cortex.ops.transfer import private_labels
 from cortex.settings import Settings, document_naming
 
 CLIENT_IMPORT_FILES = 200

@@ -13,13 +13,13 @@ from cortex.base.request_base import Run
 from cortex.client.client import Client
 from cortex.client.opening import open_routed_app
 from cortex.errors import Invalid
-from cortex.learning import planning, runs
-from cortex.learning.messages import learn_from_messages
-from cortex.learning.model import LearnReport, UserLearnReport
-from cortex.learning.models.choosing import choose_application_model
-from cortex.learning.models.function import FunctionModel
-from cortex.learning.target import LearnTarget
 from cortex.memory.projects.project_location import locate_project
+from cortex.sessions.learning import planning, runs
+from cortex.sessions.learning.messages import learn_from_messages
+from cortex.sessions.learning.model import LearnReport, UserLearnReport
+from cortex.sessions.learning.models.choosing import choose_application_model
+from cortex.sessions.learning.models.function import FunctionModel
+from cortex.sessions.learning.target import LearnTarget
 from cortex.settings import Settings, holds_projects
 from cortex.settings.connections import bind_settings, unbind_settings
 

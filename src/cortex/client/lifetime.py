@@ -27,8 +27,8 @@ from cortex.settings import Settings
 if TYPE_CHECKING:
     from cortex.client.background_learning import ProgramLearner
     from cortex.client.client import Client
+    from cortex.memory.embed.embedder import Embedder
     from cortex.postgres.store import PostgresStore
-    from cortex.retrieval.embed.embedder import Embedder
 
     type OpenMemory = App | Client | PostgresStore
 

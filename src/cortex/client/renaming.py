@@ -12,9 +12,9 @@ from cortex.documents.renames import follow_server_renames
 from cortex.documents.watchlist import sources
 from cortex.errors import Conflict, CortexError, Invalid
 from cortex.memory.facts import spellings
+from cortex.memory.ops.facts.projects import ListProjects, RenamedProject, RenameProject
 from cortex.memory.projects import private_record
 from cortex.ops.calls import Backend
-from cortex.ops.facts.projects import ListProjects, RenamedProject, RenameProject
 from cortex.ops.operation import Operation
 from cortex.settings import Settings, connections, holds_projects
 from cortex.settings.connections import Connection

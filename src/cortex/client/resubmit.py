@@ -8,12 +8,18 @@ from msgspec import structs
 from cortex.errors import Corrupt, CortexError, IdConflict, Internal, NotFound, Unavailable
 from cortex.ops import fields
 from cortex.ops.client.vote_signing import LocalSigner
-from cortex.ops.votes.ballots import CastVote, CountedVote
-from cortex.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
-from cortex.ops.votes.resubmit import ResubmitTally, Resubmitted, ResubmitVotes, extract_reason, list_ballots_in_order
-from cortex.votes.receipts import receipt_file
-from cortex.votes.receipts.comparison import HeldReceipt
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.trust.ops.votes.ballots import CastVote, CountedVote
+from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, ProveVote, ReadVoteHistory, VoteHistory
+from cortex.trust.ops.votes.resubmit import (
+    ResubmitTally,
+    Resubmitted,
+    ResubmitVotes,
+    extract_reason,
+    list_ballots_in_order,
+)
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.votes.receipts.comparison import HeldReceipt
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 
 
 async def resubmit(local_signer: LocalSigner, request: ResubmitVotes) -> Resubmitted | None:

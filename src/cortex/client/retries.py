@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 
 import httpx2
 
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
+from cortex.memory.ops.users.requests import AddUserMessages
 from cortex.ops.client.responses import decode_problem
-from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
-from cortex.ops.users.requests import AddUserMessages
-from cortex.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
 
 # The pause before each retry. Together they outlast an election.
 RETRY_PAUSES_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.6)

@@ -24,19 +24,19 @@ from cortex.ops.operation import ClientStep, Operation
 from cortex.settings import Settings, holds_projects
 
 if TYPE_CHECKING:
+    from cortex.admin.database_file import BackedUp, Backup, ReadStatus, Status
+    from cortex.admin.doctor import Diagnose, Diagnosis
     from cortex.client.history.checking import HistoryClient
     from cortex.documents.imports.import_request import ImportFiles, ImportReport
     from cortex.ledger.findings import Verification
-    from cortex.ops.activity.model import Activity, ListActivity
-    from cortex.ops.episodes.messages import EpisodeList, ListEpisodes
-    from cortex.ops.facts.share_request import SharedFacts, SharePrivate
-    from cortex.ops.ledger.ledger import AcceptLedger, VerifyLedger
-    from cortex.ops.node.database_file import BackedUp, Backup, ReadStatus, Status
-    from cortex.ops.node.doctor import Diagnose, Diagnosis
-    from cortex.ops.node.people_adding import AddedPerson, AddPerson
-    from cortex.ops.private.enable import EnablePrivate, PrivateFile
-    from cortex.ops.verification.run import VotesReport
-    from cortex.ops.votes.log import VerifyVotes
+    from cortex.memory.ops.facts.share_request import SharedFacts, SharePrivate
+    from cortex.memory.ops.private.enable import EnablePrivate, PrivateFile
+    from cortex.sessions.ops.activity.model import Activity, ListActivity
+    from cortex.sessions.ops.episodes.messages import EpisodeList, ListEpisodes
+    from cortex.trust.ops.ledger.ledger import AcceptLedger, VerifyLedger
+    from cortex.trust.ops.people.people_adding import AddedPerson, AddPerson
+    from cortex.trust.ops.verification.run import VotesReport
+    from cortex.trust.ops.votes.log import VerifyVotes
 
 
 class ServerClient(Protocol):
@@ -141,7 +141,7 @@ async def _read_status(backend: ServerBackend, request: ReadStatus) -> Status:
 
 async def _diagnose(backend: ServerBackend, request: Diagnose) -> Diagnosis:
     """Let the command go on to this machine's checks if the API key may not check the server's database."""
-    from cortex.ops.node.doctor import Diagnosis
+    from cortex.admin.doctor import Diagnosis
 
     try:
         return await backend.send_unchanged(request)
@@ -158,7 +158,7 @@ async def _back_up(backend: ServerBackend, request: Backup) -> BackedUp:
 
 
 async def _enable_private(backend: ServerBackend, request: EnablePrivate) -> PrivateFile:
-    from cortex.ops.private.enable import enable_for_client
+    from cortex.memory.ops.private.enable import enable_for_client
 
     was_lost = private_record.accept_loss(backend.settings)
     return await enable_for_client(backend.settings, await backend.client.open_private(), request, was_lost=was_lost)
@@ -166,7 +166,7 @@ async def _enable_private(backend: ServerBackend, request: EnablePrivate) -> Pri
 
 async def _refuse_share(_backend: ServerBackend, request: SharePrivate) -> SharedFacts:
     """Refuse to share without a private database. With one, the request's route handles it."""
-    from cortex.ops.private.sharing import refuse_unknown
+    from cortex.memory.ops.private.sharing import refuse_unknown
 
     refuse_unknown(request.ids[0])
 
@@ -182,7 +182,7 @@ async def _import_files(backend: ServerBackend, request: ImportFiles) -> ImportR
 
 async def _invite(backend: ServerBackend, request: AddPerson) -> AddedPerson:
     """Offer the URL of this connection, because a server may not know its own."""
-    from cortex.ops.node.people_adding import offer_url
+    from cortex.trust.ops.people.people_adding import offer_url
 
     added = await backend.send_unchanged(request)
     return offer_url(added, str(backend.settings.url), "connection", has_ca=backend.settings.url_ca is not None)

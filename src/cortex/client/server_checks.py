@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
+from cortex.admin.doctor import Check
+from cortex.admin.health import Health, ReadHealth
 from cortex.base import times
 from cortex.client.client import Client
 from cortex.client.connecting.checks import read_rights
@@ -12,15 +14,13 @@ from cortex.client.history import checking, notices
 from cortex.client.history.record import ServerHistory, read_history
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.node.api_keys import KeyInfo, ReadKeyInfo
-from cortex.ops.node.doctor import Check
-from cortex.ops.node.health import Health, ReadHealth
-from cortex.ops.node_state.api_key_expiry import expires_soon
-from cortex.ops.subscriptions.state import SubscriptionState
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.settings import Settings
 from cortex.settings.server_folders import locate_server_folder
+from cortex.sync.ops.subscriptions.state import SubscriptionState
+from cortex.trust.access.api_key_expiry import expires_soon
+from cortex.trust.ops.people.api_keys import KeyInfo, ReadKeyInfo
 
 SERVER_CHECK_SECONDS = 10
 

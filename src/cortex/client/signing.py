@@ -6,12 +6,12 @@ from msgspec import Struct
 
 from cortex.base.request_base import Run
 from cortex.client import agent_keys, resubmit
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.ops.client import vote_signing
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.resubmit import ResubmitVotes
 from cortex.settings import Settings
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.resubmit import ResubmitVotes
 
 _SIGNERS: dict[type[Struct], Callable[..., Awaitable[Struct | None]]] = {
     CastVote: vote_signing.cast,

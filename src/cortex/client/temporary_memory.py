@@ -9,12 +9,12 @@ from cortex import settings as settings_module
 from cortex.base.system.invocation import ENVIRON
 from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.errors import Invalid, Unavailable
+from cortex.memory.embed import model_files
 from cortex.ops.context import Context
-from cortex.retrieval.embed import model_files
 from cortex.settings import ENVIRONMENT_PREFIX, Settings
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Embedder
+    from cortex.memory.embed.embedder import Embedder
 
 NAME = ":memory:"
 

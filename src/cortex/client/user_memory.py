@@ -10,21 +10,21 @@ from msgspec import UNSET, Struct, UnsetType
 from cortex.base.system.blocking import make_blocking
 from cortex.client.call_hints import explain_wrong_calls
 from cortex.errors import Invalid
-from cortex.learning.model import UserLearnReport
 from cortex.memory.messages.shapes import ChatInput, to_plain
 from cortex.memory.model import ChangedFact, Confidence, Fact, ForgetReceipt, StoredFact, WrittenFact
+from cortex.memory.ops.erasure.requests import ForgottenFacts
+from cortex.memory.ops.facts.messages import AddedMessages
+from cortex.memory.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
+from cortex.memory.ops.facts.threads import MessagePage, ThreadPage
+from cortex.memory.ops.facts.write import Clearable, RetractFact, StoreFact
+from cortex.memory.ops.users import chains, requests
+from cortex.memory.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
+from cortex.memory.ops.users.operations import export_all
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
 from cortex.methods import Time, _drop_unset
-from cortex.ops.erasure.requests import ForgottenFacts
-from cortex.ops.facts.messages import AddedMessages
-from cortex.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
-from cortex.ops.facts.threads import MessagePage, ThreadPage
-from cortex.ops.facts.write import Clearable, RetractFact, StoreFact
 from cortex.ops.operation import Request
-from cortex.ops.users import chains, requests
-from cortex.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
-from cortex.ops.users.operations import export_all
+from cortex.sessions.learning.model import UserLearnReport
 
 
 class PagedFacts(list[Fact]):

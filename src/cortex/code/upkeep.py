@@ -9,7 +9,7 @@ from cortex.code.storage import measure_database
 from cortex.code.work_file import WORK_FILE_NAME
 from cortex.code.workspaces import backup, registry
 from cortex.errors import Corrupt
-from cortex.ops.node_state import code_files
+from cortex.ops import code_files
 from cortex.settings import Settings
 
 code_files.MOVE_WORKSPACES.fill(registry.rename_project)

@@ -23,9 +23,9 @@ CODE_OPERATIONS = PartSlot[tuple[Operation, ...]]("operations")
 # Requests whose operation is in another module. A hook may be waiting for it, so the other operations are not loaded.
 _DECLARED_IN = {
     "cortex.documents.imports.import_request": "cortex.documents.imports.import_files",
-    "cortex.ops.erasure.requests": "cortex.ops.erasure.operations",
-    "cortex.ops.users.chains": "cortex.ops.users.operations",
-    "cortex.ops.users.requests": "cortex.ops.users.operations",
+    "cortex.memory.ops.erasure.requests": "cortex.memory.ops.erasure.operations",
+    "cortex.memory.ops.users.chains": "cortex.memory.ops.users.operations",
+    "cortex.memory.ops.users.requests": "cortex.memory.ops.users.operations",
 }
 _outputs: dict[type[Struct], Output] = {}
 
@@ -40,16 +40,17 @@ def load_module_operations(module: str) -> tuple[Operation, ...]:
 
 
 def load_everyday_operations() -> tuple[Operation, ...]:
-    from cortex.ops.facts import read, write  # imported late for fast start-up
-    from cortex.ops.search import hook_facts, recall, search
+    from cortex.memory.ops.facts import read, write  # imported late for fast start-up
+    from cortex.memory.ops.search import hook_facts, recall, search
 
     searching = (search.find, recall.brief, hook_facts.select_hook_facts)
     return (write.store, *searching, read.show, read.list_facts, write.revise)
 
 
 def load_journal_commands() -> tuple[type[Command[Any]], ...]:
-    from cortex.ops.erasure.commands import FactsErased
-    from cortex.ops.facts import commands, project_policy, retract_many  # imported late: reads do not need them
+    from cortex.memory.ops.erasure.commands import FactsErased
+    from cortex.memory.ops.facts import commands, retract_many  # imported late: reads do not need them
+    from cortex.trust.ops.admission import project_policy  # imported late: reads do not need them
 
     return (
         commands.FactsStored,
@@ -72,7 +73,7 @@ def load_memory_operations() -> tuple[Operation, ...]:
 
 @functools.cache
 def load_operations() -> tuple[Operation, ...]:
-    from cortex.ops.episodes import operations as episodes  # imported late: many processes never use episodes
+    from cortex.sessions.ops.episodes import operations as episodes  # imported late: many processes never use episodes
 
     operations = (*load_memory_operations(), *episodes.OPERATIONS, *(CODE_OPERATIONS.find() or ()))
     assert len({operation.request for operation in operations}) == len(operations), "a request belongs to one operation"

@@ -3,12 +3,12 @@
 from dataclasses import replace
 from functools import partial
 
+from cortex.admin.customers import has_customers, hide_customers
 from cortex.base.user_projects import is_user_project
-from cortex.memory.admission.policy import has_reviewed
 from cortex.ops.context import Context, PrivateHandle
 from cortex.ops.fields import FilteredRequest
-from cortex.ops.node.customers import has_customers, hide_customers
 from cortex.ops.operation import Operation
+from cortex.trust.admission.policy import has_reviewed
 
 _NO_PRIVATE_DATABASE = PrivateHandle()
 

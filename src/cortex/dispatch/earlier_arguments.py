@@ -8,9 +8,9 @@ import msgspec
 from cortex.base import limits
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.errors import Invalid, TooLarge
-from cortex.ops.facts.write import StoreFact, StoreFacts
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.operation import Operation
-from cortex.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
 
 # Limits the number of JSON values, because a decoded value takes far more memory than its text. A full batch has about
 # 100,000.

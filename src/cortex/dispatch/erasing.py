@@ -8,12 +8,12 @@ from msgspec import Struct, structs
 from cortex.base.request_base import Request
 from cortex.base.system.files import refuse_unreadable
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
+from cortex.memory.ops.erasure.operations import erase
+from cortex.memory.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts, ForgottenFacts
+from cortex.memory.ops.erasure.stores import open_client_stores
+from cortex.memory.ops.facts.write import ForgetFact
 from cortex.ops.calls import Backend
-from cortex.ops.erasure.operations import erase
-from cortex.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts, ForgottenFacts
-from cortex.ops.erasure.stores import open_client_stores
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.node_state.code_files import FORGET_VERSIONS, WORK_FILES, count_workspaces
+from cortex.ops.code_files import FORGET_VERSIONS, WORK_FILES, count_workspaces
 
 
 async def run_erasure(backend: Backend, request: ErasureRequest) -> Struct:

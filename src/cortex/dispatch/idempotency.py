@@ -27,15 +27,15 @@ from cortex.errors import Conflict, CortexError, Invalid, KeyReused
 from cortex.ledger.chain import LogAppender
 from cortex.memory.facts import lookup
 from cortex.memory.model import RevisionContent, StoredFact
+from cortex.memory.ops.facts.commands import FactsStored
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
+from cortex.memory.ops.users.requests import AddUserMessages
 from cortex.ops.context import Caller, Context
-from cortex.ops.facts.commands import FactsStored
-from cortex.ops.facts.write import StoreFact, StoreFacts
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Operation, Order, Request
-from cortex.ops.users.requests import AddUserMessages
-from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote
-from cortex.ops.votes.keyed_vote_ids import add_vote_ids
-from cortex.votes.apply import Applied
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes, CountedVote
+from cortex.trust.ops.votes.keyed_vote_ids import add_vote_ids
+from cortex.trust.votes.apply import Applied
 
 # Limits on remembered requests: their age, their number, and the sizes of a saved response and of a key.
 REPEAT_SECONDS = 86_400

@@ -105,7 +105,7 @@ async def run_locally[R: Struct](ctx: Context, operation: Operation, request: Re
 
 async def _use_hub_agent(ctx: Context) -> Context:
     """Replace an AI tool's default name with the agent of the device's API key. The hub accepts no other author."""
-    from cortex.memory.activity.client_names import is_client_agent  # only a device needs it
+    from cortex.sessions.activity.client_names import is_client_agent  # only a device needs it
 
     if not is_client_agent(ctx.caller.actor):
         return ctx

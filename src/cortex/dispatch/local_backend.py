@@ -74,7 +74,7 @@ async def run_on_database[R: Struct](ctx: Context, operation: Operation, request
     except ClockAhead as refusal:
         if operation.order != "consensus" or ctx.settings.has_hub_file:  # a device's hub confirms its own clock
             raise
-        from cortex.ops.votes.quiet_month import confirm_evident_time  # the vote ledger rarely has a gap
+        from cortex.trust.ops.votes.quiet_month import confirm_evident_time  # the vote ledger rarely has a gap
 
         try:
             await confirm_evident_time(ctx)
@@ -90,7 +90,7 @@ async def _run[R: Struct](ctx: Context, operation: Operation, request: Request[R
     else:
         response = cast("R", await operation.run(ctx, request))
     if operation.order == "consensus" and await has_reviewed_projects(ctx):
-        from cortex.ops.facts import admitting  # most databases have only open projects
+        from cortex.trust.ops.admission import admitting  # most databases have only open projects
 
         # Not only a vote can verify a proposal, but also vouching, or a new voting policy.
         return cast("R", admitting.report_admissions(response, await admitting.admit_verified(ctx)))

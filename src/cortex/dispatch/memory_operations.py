@@ -1,16 +1,14 @@
 """All operations except those of code memory, in the order used for help, tools and routes."""
 
+from cortex.admin import database_file, doctor, edge, health
 from cortex.documents.following import import_counts
 from cortex.documents.imports import documents, import_files
 from cortex.documents.team import operations as team
-from cortex.learning import operations as learning
-from cortex.ops.activity import operations as activity
-from cortex.ops.agents import operations as agents
-from cortex.ops.cluster import check, conflicts, membership, rejoin, status
-from cortex.ops.erasure import operations as erasure
-from cortex.ops.erasure import retention
-from cortex.ops.erasure.moving import move
-from cortex.ops.facts import (
+from cortex.memory.ops.erasure import operations as erasure
+from cortex.memory.ops.erasure import retention
+from cortex.memory.ops.erasure.moving import move
+from cortex.memory.ops.export import export
+from cortex.memory.ops.facts import (
     audit,
     copying,
     day_counts,
@@ -20,25 +18,28 @@ from cortex.ops.facts import (
     learned_messages,
     pin,
     project_includes,
-    project_policy,
     projects,
     read,
     retract_many,
     threads,
     write,
 )
-from cortex.ops.ledger import operations as ledger
-from cortex.ops.node import api_keys, database_file, doctor, edge, health, people, people_adding, roles
+from cortex.memory.ops.review import deciding, listing, undoing
+from cortex.memory.ops.search import candidates, embed, hook_facts, model, recall, search
+from cortex.memory.ops.users import operations as users
+from cortex.memory.ops.users.listing import list_users
 from cortex.ops.operation import Operation
-from cortex.ops.review import deciding, listing, undoing
-from cortex.ops.search import candidates, embed, hook_facts, model, recall, search
-from cortex.ops.subscriptions import operations as subscriptions
-from cortex.ops.sync import hub
-from cortex.ops.transfer import export
-from cortex.ops.users import operations as users
-from cortex.ops.users.listing import list_users
-from cortex.ops.votes import operations as votes
-from cortex.ops.votes import submit_event
+from cortex.sessions.learning import operations as learning
+from cortex.sessions.ops.activity import operations as activity
+from cortex.sync.ops.cluster import check, conflicts, membership, rejoin, status
+from cortex.sync.ops.hub import hub
+from cortex.sync.ops.subscriptions import operations as subscriptions
+from cortex.trust.ops.admission import project_policy
+from cortex.trust.ops.agents import operations as agents
+from cortex.trust.ops.ledger import operations as ledger
+from cortex.trust.ops.people import api_keys, people, people_adding, roles
+from cortex.trust.ops.votes import operations as votes
+from cortex.trust.ops.votes import submit_event
 
 OPERATIONS: tuple[Operation, ...] = (
     database_file.init,

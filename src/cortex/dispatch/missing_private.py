@@ -6,29 +6,29 @@ from typing import cast
 
 from msgspec import Struct, structs
 
+from cortex.admin.doctor import Check, Diagnose, Diagnosis
 from cortex.base.request_base import Request, asks_for_private, get_project, has_project
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.documents.imports.import_request import ImportFiles
 from cortex.errors import Corrupt, CortexError
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate.audience import is_preference_type
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts import preferences
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.share_request import SharePrivate
+from cortex.memory.ops.facts.write import NewFact, StoreFact, StoreFacts
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.projects import private_damage
 from cortex.memory.projects.private_record import PrivateLoss
 from cortex.memory.recall import briefings
-from cortex.memory.sessions import kept_sessions
 from cortex.ops.calls import Backend, add_notes
 from cortex.ops.context import PrivateHandle
-from cortex.ops.episodes.messages import RecordEpisode
-from cortex.ops.facts import preferences
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.share_request import SharePrivate
-from cortex.ops.facts.write import NewFact, StoreFact, StoreFacts
-from cortex.ops.node.doctor import Check, Diagnose, Diagnosis
 from cortex.ops.operation import Operation
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.transfer.export import ExportFacts
+from cortex.sessions.kept import kept_sessions
+from cortex.sessions.ops.episodes.messages import RecordEpisode
 from cortex.settings.project_detection import USER, check_name
 
 # These reads are useful without the private facts, and say that they are incomplete.

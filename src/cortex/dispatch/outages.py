@@ -8,13 +8,13 @@ from cortex.base.request_base import Request
 from cortex.dispatch.local_backend import run_on_database
 from cortex.dispatch.pipeline import check_repository, hand_over
 from cortex.errors import CortexError
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.read import FactPage, ListFacts
+from cortex.memory.ops.private import exporting, listing
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.recall import briefings
 from cortex.ops.calls import Backend, OperationCall, PipelineStep, add_notes
-from cortex.ops.facts.read import FactPage, ListFacts
 from cortex.ops.operation import Operation
-from cortex.ops.private import exporting, listing
-from cortex.ops.search.recall import Recall
-from cortex.ops.transfer.export import ExportFacts
 
 
 async def read_locally[R: Struct](

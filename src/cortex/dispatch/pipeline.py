@@ -19,9 +19,9 @@ from cortex.ops.operation import Operation, RepositoryStep
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.ops.erasure.requests import ErasureRequest
-    from cortex.ops.facts.write import StoreFact, StoreFacts
-    from cortex.ops.search.recall import Recall
+    from cortex.memory.ops.erasure.requests import ErasureRequest
+    from cortex.memory.ops.facts.write import StoreFact, StoreFacts
+    from cortex.memory.ops.search.recall import Recall
 
 
 def run_pipeline[R: Struct](backend: Backend, operation: Operation, request: Request[R]) -> Awaitable[R]:
@@ -39,7 +39,7 @@ async def move_personal_facts[R: Struct](call: OperationCall, request: Request[R
     if ctx is not None and ctx.database is not None and call.operation.runs_on != "machine":
         revision = ctx.database.try_read_cached(private_record.find_user_revision)
         if revision != ctx.private.checked_revision:
-            from cortex.ops.private import personal  # few shared databases have such facts
+            from cortex.memory.ops.private import personal  # few shared databases have such facts
 
             await personal.try_moving(ctx)
             ctx.private.checked_revision = revision or 0
@@ -56,7 +56,7 @@ def hand_over[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[
     """Add unfinished work to a briefing. A server leaves that to its client, even on the same machine."""
     if not call.operation.steps.hands_over or call.backend.caller.face not in ("cli", "mcp", "python"):
         return call.proceed(request)
-    from cortex.memory.sessions import recent_sessions
+    from cortex.sessions.kept import recent_sessions
 
     recall = cast("Recall", request)
     # `recall continue` also reports that there are no sessions.
@@ -70,7 +70,7 @@ def hand_over[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[
 def join_prompts[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
     if not (call.operation.steps.joins_prompts and call.backend.has_private()):
         return call.proceed(request)
-    from cortex.ops.private import joined_prompts
+    from cortex.memory.ops.private import joined_prompts
 
     return joined_prompts.add_prompts(call, request)
 
@@ -86,7 +86,7 @@ def check_repository[R: Struct](call: OperationCall, request: Request[R]) -> Awa
 @cache
 def _load_repository_step[R: Struct]() -> Callable[[OperationCall, RepositoryStep, Request[R]], Awaitable[R]]:
     """Import the step once. An `import` statement would cost every cached search a few microseconds."""
-    from cortex.repository import steps
+    from cortex.trust.repository import steps
 
     return steps.run_step
 
@@ -104,7 +104,7 @@ def follow_files[R: Struct](call: OperationCall, request: Request[R]) -> Awaitab
 
 
 def erase[R: Struct](call: OperationCall, request: Request[R]) -> Awaitable[R]:
-    """Hand an erasure to `ops/erasure`, which reaches the private database without a route."""
+    """Hand an erasure to `memory/ops/erasure`, which reaches the private database without a route."""
     if call.operation.steps.removes != "erase":
         return call.proceed(request)
     from cortex.dispatch import erasing
@@ -135,7 +135,7 @@ def _may_store_personal(call: OperationCall, request: Struct) -> bool:
     caller = call.backend.caller
     route = call.operation.private.route
     if route in ("store", "store_batch"):
-        from cortex.ops.private.personal import may_be_personal  # only a store needs it
+        from cortex.memory.ops.private.personal import may_be_personal  # only a store needs it
 
         store = cast("StoreFact | StoreFacts", request)
         return may_be_personal(store, call.backend.settings, caller.face, caller.project)

@@ -13,10 +13,10 @@ from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.local_backend import LocalBackend, run_on_database
 from cortex.errors import Corrupt, Internal, Invalid, NotFound
 from cortex.memory.gate.sources import has_private_user_project
+from cortex.memory.ops.private.files import BothFiles
 from cortex.ops.calls import Backend
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, RouteName
-from cortex.ops.private.files import BothFiles
 
 
 async def route_request[R: Struct](backend: Backend, operation: Operation, request: Request[R]) -> R:
@@ -36,57 +36,57 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
     route: Callable[..., Awaitable[Struct]]
     match name:
         case "by_id":
-            from cortex.ops.private.routes import route_by_id as route
+            from cortex.memory.ops.private.routes import route_by_id as route
         case "by_project":
-            from cortex.ops.private.routes import route_by_project as route
+            from cortex.memory.ops.private.routes import route_by_project as route
         case "both":
-            from cortex.ops.private.routes import run_on_both as route
+            from cortex.memory.ops.private.routes import run_on_both as route
         case "vote":
-            from cortex.ops.private.routes import route_vote as route
+            from cortex.memory.ops.private.routes import route_vote as route
         case "votes":
-            from cortex.ops.private.routes import route_votes as route
+            from cortex.memory.ops.private.routes import route_votes as route
         case "verify":
-            from cortex.ops.private.routes import verify as route
+            from cortex.memory.ops.private.routes import verify as route
         case "record_episode":
-            from cortex.ops.private.routes import record_episode as route
+            from cortex.memory.ops.private.routes import record_episode as route
         case "shown_facts":
-            from cortex.ops.private.routes import look_up_shown_facts as route
+            from cortex.memory.ops.private.routes import look_up_shown_facts as route
         case "store":
-            from cortex.ops.private.personal import store as route
+            from cortex.memory.ops.private.personal import store as route
         case "store_batch":
-            from cortex.ops.private.personal import store_batch as route
+            from cortex.memory.ops.private.personal import store_batch as route
         case "move":
-            from cortex.ops.private.personal import move as route
+            from cortex.memory.ops.private.personal import move as route
         case "unretract":
-            from cortex.ops.private.writing import unretract as route
+            from cortex.memory.ops.private.writing import unretract as route
         case "rename_project":
-            from cortex.ops.private.writing import rename_project as route
+            from cortex.memory.ops.private.writing import rename_project as route
         case "revise":
-            from cortex.ops.private.replacing import revise as route
+            from cortex.memory.ops.private.replacing import revise as route
         case "history":
-            from cortex.ops.private.replacing import show as route
+            from cortex.memory.ops.private.replacing import show as route
         case "show":
-            from cortex.ops.private.showing import show as route
+            from cortex.memory.ops.private.showing import show as route
         case "retract_many":
-            from cortex.ops.private.retracting import retract_many as route
+            from cortex.memory.ops.private.retracting import retract_many as route
         case "facts":
-            from cortex.ops.private.listing import list_facts as route
+            from cortex.memory.ops.private.listing import list_facts as route
         case "projects":
-            from cortex.ops.private.listing import list_projects as route
+            from cortex.memory.ops.private.listing import list_projects as route
         case "episodes":
-            from cortex.ops.private.listing import list_episodes as route
+            from cortex.memory.ops.private.listing import list_episodes as route
         case "patterns":
-            from cortex.ops.private.listing import list_patterns as route
+            from cortex.memory.ops.private.listing import list_patterns as route
         case "review":
-            from cortex.ops.private.reviewing import route_review as route
+            from cortex.memory.ops.private.reviewing import route_review as route
         case "share":
-            from cortex.ops.private.sharing import share_facts as route
+            from cortex.memory.ops.private.sharing import share_facts as route
         case "export":
-            from cortex.ops.private.exporting import export as route
+            from cortex.memory.ops.private.exporting import export as route
         case "status":
-            from cortex.ops.node.private_routes import read_status as route
+            from cortex.admin.private_routes import read_status as route
         case "doctor":
-            from cortex.ops.node.private_routes import diagnose as route
+            from cortex.admin.private_routes import diagnose as route
         case "import":
             from cortex.documents.imports.private_documents import import_files as route
         case "list_documents":
@@ -108,14 +108,14 @@ async def _route[R: Struct](backend: Backend, private: Context, operation: Opera
     if operation.private.reads_sources or operation.private.route is None:
         return await backend.run_shared(operation, request)
     route = cast("Callable[[BothFiles, Request[R]], Awaitable[R]]", load_route(operation.private.route))
-    # A review reads both databases through `ops/sources`, which hides `user` only in the shared one.
+    # A review reads both databases through `memory/ops/sources`, which hides `user` only in the shared one.
     both = await _pair_databases(backend, private, may_hide_user=operation.private.route != "review")
     try:
         return await route(both, request)
     except NotFound as error:
         if operation.private.shared_ids is None:
             raise
-        from cortex.ops.private.sharing import follow_shares  # few requests name a fact that was shared
+        from cortex.memory.ops.private.sharing import follow_shares  # few requests name a fact that was shared
 
         followed = await follow_shares(both, request)
         if followed == request:

@@ -13,13 +13,13 @@ from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.memory.projects import project_aliases, projects
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.projects.projects import ProjectRename
-from cortex.memory.sessions import recent_sessions
 from cortex.ops.context import Context
+from cortex.sessions.kept import recent_sessions
 from cortex.settings import Settings, get_default_project, holds_projects
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.ops.private.files import BothFiles
+    from cortex.memory.ops.private.files import BothFiles
 
 _FIRST_RECORDED = "SELECT min(recorded_at) FROM revision WHERE project_id = ?"
 _FIRST_LOGGED = "SELECT min(ts) FROM transactions WHERE subject IN (SELECT id FROM fact WHERE project_id = ?)"
@@ -83,7 +83,7 @@ async def follow_before_import(both: BothFiles, project: str, *, is_private: boo
         lambda tx: query_value(tx, _FORGOTTEN_ELSEWHERE, (project,))
     ):
         return
-    from cortex.ops.facts.projects import ListProjects  # few imports need it
+    from cortex.memory.ops.facts.projects import ListProjects  # few imports need it
 
     try:
         renames = (await both.shared(ListProjects(renamed=True))).renames
@@ -94,7 +94,7 @@ async def follow_before_import(both: BothFiles, project: str, *, is_private: boo
 
 
 def _has_foreign_facts(tx: Tx, ctx: Context, project: str) -> bool:
-    from cortex.ops.facts.authors import list_own_logs  # projects are rarely renamed
+    from cortex.memory.ops.facts.authors import list_own_logs  # projects are rarely renamed
 
     own = {log.id for log in list_own_logs(tx, ctx)}
     rows = tx.execute("SELECT DISTINCT log FROM revision WHERE project_id = ?", (projects.find_number(tx, project),))
@@ -115,7 +115,7 @@ def _read_first_time(tx: Tx, project: str, *, is_client: bool) -> str:
 
 
 async def _rename_private(private: Context, rename: ProjectRename) -> None:
-    from cortex.ops.facts.commands import ProjectRenamed  # projects are rarely renamed
+    from cortex.memory.ops.facts.commands import ProjectRenamed  # projects are rarely renamed
 
     is_taken = await private.database.read(partial(projects.find_number, name=rename.new)) is not None
     command = ProjectRenamed(

@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base.system import files
-from cortex.memory.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
+from cortex.sessions.activity.installed import INSTALL_RECORDS_FOLDER as _FOLDER
 
 
 class GrantRecord(Struct, frozen=True):

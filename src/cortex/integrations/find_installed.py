@@ -10,6 +10,7 @@ from typing import Literal, NamedTuple
 from cortex import settings
 from cortex.base.system.python_command import ISOLATION_FLAGS
 from cortex.errors import Conflict, CortexError, NotFound
+from cortex.hooks import events
 from cortex.integrations import (
     config_paths,
     file_backup,
@@ -23,7 +24,6 @@ from cortex.integrations import (
 from cortex.integrations.clients import HOSTS, ClientProgram
 from cortex.integrations.config_paths import MachinePaths, Scope
 from cortex.integrations.hook_options import CODE, NO_KEEP, split_options
-from cortex.integrations.hooks import events
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.tool_access import ToolAccess
 from cortex.settings import project_detection

@@ -10,10 +10,10 @@ from pathlib import Path
 
 from cortex.base import limits
 from cortex.errors import Conflict
+from cortex.hooks import events
 from cortex.integrations import json_edit, rules_text
 from cortex.integrations.clients import ClientProgram, Form, Hooks
 from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP
-from cortex.integrations.hooks import events
 from cortex.integrations.json_edit import Json, Step, get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit

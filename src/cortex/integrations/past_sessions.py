@@ -14,15 +14,15 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.client.opening import open_routed_app
 from cortex.errors import CortexError, Unavailable
 from cortex.integrations import clients
-from cortex.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
-from cortex.memory.activity.keeping import is_recording
-from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import turns
 from cortex.ops.context import Context
-from cortex.ops.kept_turns import embed_turns
 from cortex.sessions import keeping
+from cortex.sessions.activity.keeping import is_recording
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.kept import turns
+from cortex.sessions.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
 from cortex.sessions.opening import MESSAGES, open_session
+from cortex.sessions.ops.kept_turns import embed_turns
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.sessions.withdrawn import load_withdrawn

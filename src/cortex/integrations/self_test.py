@@ -14,14 +14,14 @@ from typing import IO, Any, NamedTuple
 import msgspec
 
 from cortex import settings
+from cortex.admin.doctor import Check
 from cortex.base import limits
 from cortex.base.system import machine
 from cortex.client.opening import open_routed_app
 from cortex.errors import CortexError, Unavailable
+from cortex.hooks import error_log
 from cortex.integrations.find_installed import Found, InstalledEntry, SkipReason, TestableCommand
-from cortex.integrations.hooks import error_log
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.doctor import Check
+from cortex.memory.ops.facts.write import StoreFact
 
 # A hook gets several attempts because its timeout is short. It can expire if the code is not in the disk cache yet.
 HOST_TRY_SECONDS = 20

@@ -42,13 +42,13 @@ FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported fro
 FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds only a hash of the path
 # The mark of `memory/facts/repeats.py`.
 REPEATED = f"{PREFIX}24"  #: A fact was stated again. The value is the time, in microseconds since 1970
-# The marks of `ops/sync/forgotten_imports.py`.
+# The marks of `sync/ops/hub/forgotten_imports.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
-# The marks of reviewed projects (`memory/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
+# The marks of reviewed projects (`trust/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
 ADMITTED = f"{PREFIX}30"  #: A fact was admitted: 1 by a maintainer, 2 a publisher, 3 votes or a checker, 0 undone
 POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the facts that it had, or open (0)
-# The marks of subscriptions (`memory/subscriptions/DESIGN.md`).
+# The marks of subscriptions (`sync/subscriptions/DESIGN.md`).
 COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
 # The mark of `memory/erasure/erased_users.py`.
@@ -61,7 +61,7 @@ WITHDRAWN_TURN = f"{PREFIX}63"  #: A turn is forgotten, with the facts that came
 WITHDRAWN_EPISODE = f"{PREFIX}64"  #: The episode of an agent session is forgotten
 CLOCK_AHEAD = f"{PREFIX}65"  #: The time of such a mark was in the future, so its clock was wrong
 SETTLED = f"{PREFIX}66"  #: The position in the ledger up to which those marks are applied
-# The marks of `memory/sessions/turn_links.py` and `hidden_turns.py`. Only a private database has them.
+# The marks of `sessions/kept/turn_links.py` and `hidden_turns.py`. Only a private database has them.
 SOURCE_TURN = f"{PREFIX}68"  #: The link from a fact to a turn that it came from
 DERIVED = f"{PREFIX}69"  #: The link from the turn to that fact
 STATED_BY = f"{PREFIX}6a"  #: The link from one statement of a fact to its turn

@@ -13,11 +13,6 @@ from cortex.base.anchors import CodeFact, SessionChange
 from cortex.base.request_base import get_project
 from cortex.errors import CortexError
 from cortex.mcp.connection import McpConnection
-from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import identify_client
-from cortex.memory.activity.events import FactRef, RecordedEvent, SentReply, list_sent_spans, make_fact_ref
-from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.episodes.model import Episode, WorkPattern
 from cortex.memory.model import (
     ChainFact,
     ChangedFact,
@@ -28,10 +23,15 @@ from cortex.memory.model import (
     WrittenFact,
     is_resolved_false,
 )
+from cortex.memory.ops.facts.write import StoredFacts
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Caller, Context
-from cortex.ops.facts.write import StoredFacts
+from cortex.sessions.activity import keeping
+from cortex.sessions.activity.client_names import identify_client
+from cortex.sessions.activity.events import FactRef, RecordedEvent, SentReply, list_sent_spans, make_fact_ref
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.episodes.model import Episode, WorkPattern
 from cortex.settings import Settings
 
 _SHORT_ID = slice(-8, None)

@@ -11,9 +11,9 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid, TooLarge
 from cortex.mcp.output import json_schema
 from cortex.mcp.output.json_schema import Schema
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.operation import Operation, Request
-from cortex.ops.search.search import SearchFacts
 
 # Enough for the truncation note and a line or two.
 MCP_ASKED_TOKENS_MIN = 200

@@ -22,10 +22,10 @@ from cortex.mcp.calling import Calling, ProtocolError, format_error
 from cortex.mcp.output import json_schema, redact, text, token_budget
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
+from cortex.memory.ops.facts.write import StoredFacts, StoreFact, StoreFacts
+from cortex.memory.ops.search.search import SearchResult
 from cortex.memory.recall.briefings import Briefing, limit_briefing
-from cortex.ops.facts.write import StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Operation, Request, encode_custom
-from cortex.ops.search.search import SearchResult
 from cortex.settings.project_detection import USER
 
 MCP_NOTE_TOKENS = 80

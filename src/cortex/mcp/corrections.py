@@ -14,18 +14,18 @@ from cortex.base.ids import to_hex
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
-from cortex.memory.activity.events import FactRef, make_fact_ref
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.sources import open_sources
 from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
 from cortex.memory.prompts.unchanged import UnchangedFacts, confirm_unchanged, renew_stamp
 from cortex.ops.context import Context
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.sources import open_sources
+from cortex.sessions.activity.events import FactRef, make_fact_ref
 from cortex.settings import Settings
 
 # A session asks each server at most once in this time. An older response may quote a text that was forgotten since.

@@ -15,8 +15,8 @@ from cortex.errors import Forbidden, Invalid, Unauthenticated, Unavailable
 from cortex.mcp.calling import Calling
 from cortex.mcp.project import detect_project
 from cortex.mcp.session import ClientSession
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.ops.context import Caller
-from cortex.ops.facts.read import ListFacts
 from cortex.ops.operation import Request
 from cortex.settings import known_folders
 from cortex.settings.connections import find_connection

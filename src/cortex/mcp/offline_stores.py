@@ -9,10 +9,10 @@ from msgspec import Struct, structs
 from cortex.errors import CortexError, Invalid, Unauthenticated
 from cortex.memory.gate.audience import is_preference_type
 from cortex.memory.model import UNCONFIRMED_KEY, StoredFact
+from cortex.memory.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
+from cortex.memory.ops.private.unshared import describe_kept, mark_unshared
 from cortex.ops.calls import add_notes
-from cortex.ops.facts.write import NewFact, StoredFacts, StoreFact, StoreFacts
 from cortex.ops.operation import Request
-from cortex.ops.private.unshared import describe_kept, mark_unshared
 from cortex.settings.project_detection import USER
 
 Run = Callable[[Request[Any]], Awaitable[Any]]

@@ -9,11 +9,11 @@ from cortex.base.user_projects import is_user_project
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
 from cortex.mcp.calling import Calling
 from cortex.mcp.session import ClientSession
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts, SearchResult
 from cortex.memory.recall.briefings import NOTHING_CLOSE, ONLY_NEAREST, Briefing
-from cortex.ops.facts.projects import ListProjects
 from cortex.ops.operation import Request
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts, SearchResult
 from cortex.settings.project_detection import USER
 
 PROJECTS_NAMED_MAX = 5

@@ -11,10 +11,10 @@ from msgspec import structs
 
 from cortex.app import App
 from cortex.errors import CortexError
+from cortex.memory.ops.facts.projects import ListProjects, RenameProject
 from cortex.memory.projects import projects
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.context import Caller
-from cortex.ops.facts.projects import ListProjects, RenameProject
 from cortex.settings import known_folders
 
 logger = logging.getLogger("cortex.mcp.project")

@@ -23,9 +23,9 @@ from cortex.errors import CortexError, Invalid
 from cortex.mcp import call_tool, check_text, learn_text
 from cortex.mcp.calling import Calling, to_protocol_error
 from cortex.mcp.session import ClientSession, get_client_name
-from cortex.memory.activity.client_names import identify_client
-from cortex.ops.facts.read import list_facts
+from cortex.memory.ops.facts.read import list_facts
 from cortex.ops.operation import Request
+from cortex.sessions.activity.client_names import identify_client
 
 Write = Callable[[ClientSession, Calling, dict[str, str]], Awaitable[str]]
 
@@ -79,7 +79,7 @@ def _map_arguments(spec: _PromptSpec, arguments: dict[str, str]) -> dict[str, st
 
 
 async def _write_briefing(session: ClientSession, calling: Calling, arguments: dict[str, str]) -> str:
-    from cortex.ops.search.recall import brief  # a server imports only the tools that are called
+    from cortex.memory.ops.search.recall import brief  # a server imports only the tools that are called
 
     return await call_tool.run_for_text(session, calling, decode(brief, arguments, lax=True))
 

@@ -27,10 +27,10 @@ from cortex.ledger import chain
 from cortex.mcp import call_tool
 from cortex.mcp.calling import Calling, format_error, to_protocol_error
 from cortex.mcp.session import ClientSession
-from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
-from cortex.ops.ledger.ledger import MakeCheckpoint
+from cortex.memory.ops.facts.read import FactPage, ListFacts, ShowFact
 from cortex.ops.operation import Request, encode_custom
 from cortex.settings import holds_projects
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint
 
 _SCHEME = "cortex"
 _CHECKPOINT = f"{_SCHEME}://ledger/checkpoint"
@@ -125,7 +125,7 @@ async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -
     request = _build_request(uri)
     try:
         if isinstance(request, MakeCheckpoint) and await _is_connected(session, calling):
-            from cortex.ops.ledger.checkpoints import ListCheckpoints  # only a connected project needs it
+            from cortex.trust.ops.ledger.checkpoints import ListCheckpoints  # only a connected project needs it
 
             request = ListCheckpoints(limit=1)  # watching a server's ledger must sign nothing
         if isinstance(request, MakeCheckpoint):

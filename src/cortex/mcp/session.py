@@ -19,10 +19,10 @@ from cortex.mcp.activity_recorder import ActivityRecorder
 from cortex.mcp.calling import Calling, ReportProgress
 from cortex.mcp.connection import McpConnection
 from cortex.mcp.project import ProjectResolver
-from cortex.memory.activity.events import CORRECTION_TOOL
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation, Request
 from cortex.ops.permissions import EVERYTHING, Permissions
+from cortex.sessions.activity.events import CORRECTION_TOOL
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

@@ -8,12 +8,12 @@ Arguments that are not named here are left out of the schema, but are still acce
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import RetractFact, ReviseFact, StoreFact
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.votes.ballots import CastVote
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.parts import PartSlot
+from cortex.trust.ops.votes.ballots import CastVote
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from cortex.base.anchors import Anchor
 from cortex.base.result import Doubts, Result
 from cortex.base.user_projects import is_user_project
 from cortex.ledger.fact_fields import FACT_FIELDS, RECORD_META_KEY, list_fields_of_type
-from cortex.votes.tally import Verdict
+from cortex.trust.votes.tally import Verdict
 
 # The response to a store request lists up to this many similar facts.
 NEAREST_MAX = 3

@@ -2,16 +2,16 @@
 
 Votes, trust, locks and the review all go by an agent's name. Two people's agents must therefore never share one, and
 no caller may choose such a name. The id keeps people apart whose names are alike, or were reassigned. The holder of
-an API key gets such a name only for some votes (ops/votes/voters.py).
+an API key gets such a name only for some votes (trust/ops/votes/voters.py).
 """
 
 import re
 
 from cortex.base import limits
 from cortex.errors import Forbidden
-from cortex.memory.activity.client_names import is_client_agent
 from cortex.memory.gate.audience import HOLDER_ID_CHARS
 from cortex.ops.permissions import Permissions
+from cortex.sessions.activity.client_names import is_client_agent
 
 _HOLDER_NAME_CHARS_MAX = 20
 _QUALIFIED = re.compile(rf"[^@]+@[^@]+@([0-9a-f]{{{HOLDER_ID_CHARS}}})", re.IGNORECASE)

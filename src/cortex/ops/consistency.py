@@ -8,11 +8,11 @@ from typing import Annotated, Literal
 from msgspec import Meta, Struct
 
 from cortex.errors import Unavailable
-from cortex.memory.admission.policy import has_reviewed
 from cortex.memory.state_records import UNSYNCED_RESTORE
 from cortex.ops import journal
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation
+from cortex.trust.admission.policy import has_reviewed
 
 # If a majority does not respond within this time, an admin request proceeds anyway. That is safe, because the write
 # itself fails without a majority.

@@ -29,15 +29,15 @@ from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.resource_guard import ResourceGuard
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.ops.permissions import EVERYTHING, Permissions
-from cortex.ops.sync_handle import SyncHandle
 from cortex.settings import Settings, project_detection
-from cortex.votes.keys.keyring import Keyring
+from cortex.sync.sync_handle import SyncHandle
+from cortex.trust.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
-    from cortex.memory.activity.sent import SentRecorder
-    from cortex.memory.admission.writers import ProjectWriter
     from cortex.ops.journal import Journal
-    from cortex.ops.node_state.cluster import RunningMember
+    from cortex.sessions.activity.sent import SentRecorder
+    from cortex.sync.state.cluster import RunningMember
+    from cortex.trust.admission.writers import ProjectWriter
 
 # Takes a context, an operation and its request.
 ConnectedRouter = Callable[["Context", Any, Request[Struct]], Awaitable[Struct]]
@@ -78,7 +78,7 @@ class Caller:
     @property
     def is_model(self) -> bool:
         """Whether the caller is a model or an AI tool's hook."""
-        from cortex.memory.activity.client_names import is_client_agent  # few requests ask
+        from cortex.sessions.activity.client_names import is_client_agent  # few requests ask
 
         return self.face == "mcp" or self.for_model or is_client_agent(self.declared_agent or self.actor)
 
@@ -93,7 +93,7 @@ class Caller:
         return self.face != "rest" or self.alone
 
     def describe_writer(self, *, is_publishing: bool = False) -> ProjectWriter:
-        from cortex.memory.admission.writers import ProjectWriter  # most databases have only open projects
+        from cortex.trust.admission.writers import ProjectWriter  # most databases have only open projects
 
         grant = self.grant
         is_admin = grant.allows("admin")

@@ -20,11 +20,11 @@ from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.states import Purpose
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import get_fact_fields
-from cortex.memory.sessions import session_turns
 from cortex.ops.context import Context
+from cortex.sessions.kept import session_turns
 from cortex.settings import project_detection
 from cortex.settings.value_types import AGENT_PATTERN
-from cortex.votes import events
+from cortex.trust.votes import events
 
 _NOT_IN_REASONS = re.compile("[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 

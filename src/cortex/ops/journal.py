@@ -16,26 +16,26 @@ from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.ledger import attribution, chain, checkpoint_signing
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.admission.policy import PolicyChanged, has_reviewed
 from cortex.memory.facts import change_versions
+from cortex.memory.index import full_text
 from cortex.memory.state_records import HubInfo
 from cortex.ops import clock_check
-from cortex.ops.node_state import hub_state
-from cortex.ops.node_state.api_key_records import KeysChanged
-from cortex.ops.node_state.removed_member import MemberRemoved, is_removed
 from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, Permissions
-from cortex.retrieval.index import full_text
 from cortex.settings import Settings
-from cortex.votes import apply
-from cortex.votes import checkpoint_signing as votes_signing
-from cortex.votes import log as votes_log
-from cortex.votes.apply import Applied
-from cortex.votes.checkpoint_signing import CheckpointState
-from cortex.votes.events import Genesis, LogRestored, Signed
-from cortex.votes.log import Log
+from cortex.sync.state import hub_state
+from cortex.sync.state.removed_member import MemberRemoved, is_removed
+from cortex.trust.access.api_key_records import KeysChanged
+from cortex.trust.admission.policy import PolicyChanged, has_reviewed
+from cortex.trust.votes import apply
+from cortex.trust.votes import checkpoint_signing as votes_signing
+from cortex.trust.votes import log as votes_log
+from cortex.trust.votes.apply import Applied
+from cortex.trust.votes.checkpoint_signing import CheckpointState
+from cortex.trust.votes.events import Genesis, LogRestored, Signed
+from cortex.trust.votes.log import Log
 
 if TYPE_CHECKING:
-    from cortex.memory.admission.writers import ProjectWriter
+    from cortex.trust.admission.writers import ProjectWriter
 
 # How long a caller waits for a cluster to order its command.
 ORDER_SECONDS = 5.0
@@ -297,12 +297,12 @@ class _LedgerWriter:
         if command.actor != SUBSCRIPTION_ACTOR:
             _refuse_read_only(log, grant)
         if self._hub_key is not None:
-            from cortex.ops.node_state import device_policy  # only a device needs it
+            from cortex.sync.state import device_policy  # only a device needs it
 
             hub_state.check_texts(self._tx, self._hub_key, log)
             device_policy.check_entries(self._tx, self._hub_key, log)
         if describe_writer is not None and has_reviewed(self._tx):
-            from cortex.memory.admission.guard import guard_command  # most databases have only open projects
+            from cortex.trust.admission.guard import guard_command  # most databases have only open projects
 
             guard_command(self._tx, log, describe_writer())
         log.end()
@@ -328,7 +328,7 @@ class _LedgerWriter:
         state = self._log.flush(self._tx)
         attribution.append(self._tx, self._spans, self._key)
         if state.seen is not None:
-            from cortex.memory.replication.settle import settle_own_entries  # only for synced databases
+            from cortex.sync.replication.settle import settle_own_entries  # only for synced databases
 
             settle_own_entries(self._tx, state.id, self._log.opened.size)
         checkpoint_signing.seal_if_due(self._tx, state, self._key, leaves=leaves, seconds=seconds)

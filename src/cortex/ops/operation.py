@@ -168,7 +168,7 @@ class Steps(Struct, frozen=True, kw_only=True):
     hands_over: bool = False
     # True if the episodes in its response get their prompts from the kept turns.
     joins_prompts: bool = False
-    # The step of `repository/steps` that checks its facts against the caller's clone.
+    # The step of `trust/repository/steps` that checks its facts against the caller's clone.
     repository: RepositoryStep | None = None
     # The step of `documents/following/steps` that keeps followed files up to date.
     following: FollowingStep | None = None  # `Operation.following` adds the default
@@ -183,7 +183,7 @@ class Private(Struct, frozen=True, kw_only=True):
 
     # The route that divides a request between the two databases.
     route: RouteName | None = None
-    # True if it reads all the caller's sources itself (ops/sources.py), so it needs no route.
+    # True if it reads all the caller's sources itself (memory/ops/sources.py), so it needs no route.
     reads_sources: bool = False
     # How it treats the former private id of a shared fact: "follow" uses the new id, and "report" names it in the
     # error. A revision must not follow, because it would publish the new text.

@@ -14,7 +14,7 @@ from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.memory.admission.writers import ProjectWriter
+    from cortex.trust.admission.writers import ProjectWriter
 
 Scope = Literal["read", "write", "admin"]
 

@@ -8,9 +8,9 @@ from cortex.base.plurals import format_count
 from cortex.base.user_projects import make_name_start
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.erasure.requests import ForgottenFacts
-from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
-from cortex.ops.users.listing import ListUsers, UserPage, UserSummary
+from cortex.memory.ops.erasure.requests import ForgottenFacts
+from cortex.memory.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
+from cortex.memory.ops.users.listing import ListUsers, UserPage, UserSummary
 from cortex.postgres.connections import Connections
 
 # Retention stops after this many users were unavailable, because the database itself may be.

@@ -9,14 +9,14 @@ from cortex.base import times
 from cortex.base.system import forks
 from cortex.db.connect import Tx
 from cortex.ops.journal import OutcomeUnknown
-from cortex.ops.node.api_key_cache import ApiKeyAccess, build_permissions
-from cortex.ops.node.api_keys import BASE_COLUMNS, decode_key_row
-from cortex.ops.node_state.api_key_records import VALID
 from cortex.ops.permissions import Permissions
 from cortex.postgres.connections import Connections, describe_error, translate_errors
 from cortex.postgres.tables import ChainRow
 from cortex.postgres.transactions import LOCK_HOLD_SECONDS
 from cortex.postgres.working_copy import WorkingCopy
+from cortex.trust.access.api_key_records import VALID
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, build_permissions
+from cortex.trust.ops.people.api_keys import BASE_COLUMNS, decode_key_row
 
 _LOCK = int.from_bytes(b"ctx_keys")
 _ALL_COLUMNS = f"{BASE_COLUMNS}, hash"

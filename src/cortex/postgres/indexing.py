@@ -17,8 +17,8 @@ from cortex.errors import CortexError
 from cortex.memory.background import backlog, embed_batch
 from cortex.memory.background.bounded_call import call_with_timeout
 from cortex.memory.background.semantic_index import EMBED_BEFORE_SEARCH_BYTES, EMBED_GRACE_SECONDS, REFUSED_MAX
+from cortex.memory.ops.search.search_plan import EMBED_BEFORE_SEARCH_TASKS, EMBED_OWN_FACTS_MS
 from cortex.memory.updates import progress
-from cortex.ops.search.search_plan import EMBED_BEFORE_SEARCH_TASKS, EMBED_OWN_FACTS_MS
 from cortex.postgres import images
 from cortex.postgres.transactions import UserTransactions
 from cortex.postgres.vectors import StoredVectors, UserSemanticIndex

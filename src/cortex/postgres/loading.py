@@ -11,13 +11,13 @@ from cortex.ledger import chain
 from cortex.ledger.checkpoint import Signer
 from cortex.ledger.mark_entries import ENTRY_KIND
 from cortex.memory.facts import change_versions
+from cortex.memory.index import full_text
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.postgres import images, tables
 from cortex.postgres.connections import Connection
 from cortex.postgres.signing import RESTORE_HINT
 from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, PROJECT_ID, REVISION_COLUMNS, ChainRow
 from cortex.postgres.working_copy import WorkingCopy
-from cortex.retrieval.index import full_text
 
 # Every copy has the revisions, their full-text index, the marks and the links. The other parts are loaded on demand:
 # the minhashes, the hashes of forgotten texts, and the whole chain with its API keys, imports and erasures.

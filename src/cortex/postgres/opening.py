@@ -8,8 +8,8 @@ from cortex.errors import Unavailable, advise_extra
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
+    from cortex.memory.embed.embedder import Embedder
     from cortex.postgres.store import PostgresStore
-    from cortex.retrieval.embed.embedder import Embedder
 
 
 def open_store(settings: Settings, embedder: Embedder | None = None) -> PostgresStore:

@@ -1,18 +1,18 @@
 """The operations that PostgreSQL supports, and the parts of a working copy that each one needs."""
 
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.doctor import Diagnose
 from cortex.errors import Invalid
-from cortex.ops.erasure.requests import ForgetFacts
-from cortex.ops.erasure.retention import ExpireMessages, ForgetMessages
-from cortex.ops.facts import learned_messages, pin, read, threads, write
-from cortex.ops.node.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Diagnose
+from cortex.memory.ops.erasure.requests import ForgetFacts
+from cortex.memory.ops.erasure.retention import ExpireMessages, ForgetMessages
+from cortex.memory.ops.facts import learned_messages, pin, read, threads, write
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.users import requests
+from cortex.memory.ops.users.listing import ListUsers
 from cortex.ops.operation import Operation
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.users import requests
-from cortex.ops.users.listing import ListUsers
 from cortex.postgres.loading import ALL_PARTS, Part
+from cortex.trust.ops.people.api_keys import CreateKey, ListKeys, ReadKeyInfo, RevokeKey
 
 # The requests that run on a working copy. Only the frequent ones go without the history, which no erasure shortens.
 PARTS_BY_REQUEST: dict[type, tuple[Part, ...]] = {

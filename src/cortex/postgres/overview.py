@@ -4,19 +4,19 @@ import sys
 
 import apsw
 
+from cortex.admin import model_advice
+from cortex.admin.database_file import Status
+from cortex.admin.doctor import Check, Diagnosis, report_languages
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.version import __version__
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.facts import language_share
-from cortex.ops.node import model_advice
-from cortex.ops.node.database_file import Status
-from cortex.ops.node.doctor import Check, Diagnosis, report_languages
-from cortex.ops.node_state.api_key_expiry import diagnose_expiry
+from cortex.memory.index.vector_query import PASSAGE
 from cortex.postgres import api_keys
 from cortex.postgres.connections import Connections
-from cortex.retrieval.index.vector_query import PASSAGE
 from cortex.settings import Settings
+from cortex.trust.access.api_key_expiry import diagnose_expiry
 
 # With more entries than this, the large tables are counted in a sample of about this size.
 COUNTED_ENTRIES_MAX = 1_000_000

@@ -15,14 +15,14 @@ from cortex.errors import Internal
 from cortex.ledger import chain, checkpoint
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.facts.application_data import PROGRESS_TYPE
+from cortex.memory.index import full_text
+from cortex.memory.index.vector_query import PASSAGE
 from cortex.memory.messages import queries
 from cortex.memory.search import near_duplicates
 from cortex.postgres import tables
 from cortex.postgres.connections import Connection
 from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, REVISION_COLUMNS, ChainRow
 from cortex.postgres.working_copy import WorkingCopy
-from cortex.retrieval.index import full_text
-from cortex.retrieval.index.vector_query import PASSAGE
 
 _WATCHED_TABLES = frozenset({"revision", *tables.PLAIN_TABLES, *tables.LINK_TABLES})
 # These are saved without a record of their changes, or a load derives them, or they serve a database file's caches.

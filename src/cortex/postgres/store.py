@@ -13,6 +13,8 @@ from typing import TYPE_CHECKING, Any, cast
 from anyio import to_thread
 from msgspec import Struct, json, structs
 
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.doctor import Diagnose, check_learning
 from cortex.app import get_default_actor
 from cortex.base import metrics, times, tracing
 from cortex.base.progress import Progress, ignore_progress
@@ -28,26 +30,22 @@ from cortex.documents.imports.import_files import note_pending
 from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable, make_closed_error
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
-from cortex.memory.learned.queue import LearningQueue, Rows
+from cortex.memory.ops.erasure.requests import ForgetFacts
+from cortex.memory.ops.erasure.retention import ExpiredMessages, ExpireMessages
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
+from cortex.memory.ops.users.listing import ListUsers
+from cortex.memory.ops.users.requests import BuildLearningPrompt, NarrowedRequest
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.memory.search.period_ranking import choose_words
 from cortex.memory.search.time_phrases import find_time_phrase
 from cortex.ops.context import Caller, Context
-from cortex.ops.erasure.requests import ForgetFacts
-from cortex.ops.erasure.retention import ExpiredMessages, ExpireMessages
-from cortex.ops.facts.read import ShowFact
 from cortex.ops.journal import LocalJournal
-from cortex.ops.node.api_keys import CreateKey, ReadKeyInfo, describe_permissions
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Diagnose, check_learning
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
-from cortex.ops.users.listing import ListUsers
-from cortex.ops.users.requests import BuildLearningPrompt, NarrowedRequest
 from cortex.postgres import all_users, api_keys, chains, operations, overview, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
@@ -56,11 +54,13 @@ from cortex.postgres.tables import ChainRow
 from cortex.postgres.transactions import UserTransactions
 from cortex.postgres.vectors import StoredVectors, UserSemanticIndex
 from cortex.postgres.working_copy import WorkingCopy
+from cortex.sessions.learned.queue import LearningQueue, Rows
 from cortex.settings import Settings
-from cortex.votes.keys.keyring import Keyring
+from cortex.trust.ops.people.api_keys import CreateKey, ReadKeyInfo, describe_permissions
+from cortex.trust.votes.keys.keyring import Keyring
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Embedder
+    from cortex.memory.embed.embedder import Embedder
 
 # A user whose working copy has reached this size can still be read and erased.
 USER_BYTES_MAX = 1 << 30
@@ -164,7 +164,7 @@ class PostgresStore:
             case NarrowedRequest():
                 return await self._run(caller, request.to_general(), idempotency_key)
             case BuildLearningPrompt():  # Its searches must wait for the index, and embed without the user's lock.
-                from cortex.learning.message_prompts import build_prompt  # slow to import
+                from cortex.sessions.learning.message_prompts import build_prompt  # slow to import
 
                 return await build_prompt(partial(self._run, caller), request)
             case ListUsers():

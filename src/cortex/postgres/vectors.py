@@ -13,14 +13,14 @@ from cortex.errors import Conflict
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.background.semantic_index import SemanticIndex
 from cortex.memory.facts import lookup
+from cortex.memory.index import vector_store
+from cortex.memory.index.vector_index import Query, VectorIndex
+from cortex.memory.index.vector_query import PASSAGE, VectorFilter, VectorHit
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates.tables import LINKABLE
 from cortex.postgres.connections import Connections
 from cortex.postgres.schema import StoreInfo
 from cortex.postgres.working_copy import OutdatedCopyError, WorkingCopy
-from cortex.retrieval.index import vector_store
-from cortex.retrieval.index.vector_index import Query, VectorIndex
-from cortex.retrieval.index.vector_query import PASSAGE, VectorFilter, VectorHit
 from cortex.settings import Settings
 from cortex.settings.table import NO_FILE
 

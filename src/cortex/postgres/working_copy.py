@@ -12,9 +12,9 @@ from cortex.db import migrate, unused_space
 from cortex.db.connect import Tx, connect_in_memory, query_integer
 from cortex.db.database import Database
 from cortex.db.writer import Scope
+from cortex.memory.index import full_text
 from cortex.postgres.connections import Connection, make_busy_error
 from cortex.postgres.tables import ChainRow
-from cortex.retrieval.index import full_text
 from cortex.settings.table import NO_FILE
 
 # A process keeps the copies of its latest users, up to these limits.

@@ -10,16 +10,16 @@ from urllib.parse import unquote
 from cortex.app import App, sanitize_actor_name
 from cortex.dispatch.confinement import confine
 from cortex.errors import Invalid, Unauthenticated
-from cortex.memory.activity.client_names import KNOWN_CLIENTS, is_client_agent
 from cortex.memory.projects import private_record
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
-from cortex.ops.node.api_key_cache import ApiKeyAccess, ApiKeyCache
-from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import EVERYTHING
 from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, SUBFOLDER, read_project
 from cortex.server.overload import OverloadGuard
+from cortex.sessions.activity.client_names import KNOWN_CLIENTS, is_client_agent
 from cortex.settings import project_detection
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, ApiKeyCache
+from cortex.trust.ops.people.api_keys import hash_secret
 
 CALLERS_MAX = 1_000
 

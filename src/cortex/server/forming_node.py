@@ -13,16 +13,16 @@ from starlette.types import Receive, Scope, Send
 
 from cortex.app import open_app
 from cortex.base.system.http_client import read_body
-from cortex.cluster.membership import addresses, certificates, discovery, forming, tables
-from cortex.cluster.membership.folder import MemberFolder
-from cortex.cluster.membership.messages import parse_topic
-from cortex.cluster.membership.roster import RosterEntry
-from cortex.cluster.membership.tokens import ParsedToken
 from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.ops.context import ConnectedRouter, Context
 from cortex.server import problems, server, tls
 from cortex.server.member_port import JOIN_BYTES_MAX, serve_in_background
 from cortex.settings import Settings
+from cortex.sync.membership import addresses, certificates, discovery, forming, tables
+from cortex.sync.membership.folder import MemberFolder
+from cortex.sync.membership.messages import parse_topic
+from cortex.sync.membership.roster import RosterEntry
+from cortex.sync.membership.tokens import ParsedToken
 
 SURVEY_SECONDS = 0.5
 # The pause after a failed join is longer, because each attempt may download a snapshot.

@@ -17,16 +17,16 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.system.http_client import read_body
-from cortex.cluster.membership import certificates, tables
-from cortex.cluster.membership.folder import REPAIR_HINT, MemberFolder
-from cortex.cluster.membership.member import ClusterMember
-from cortex.cluster.membership.messages import parse_topic
-from cortex.cluster.membership.peers import PeerDirectory
-from cortex.cluster.membership.routes import JOIN_TOPICS, MemberRoutes
 from cortex.errors import Conflict, CortexError, Unavailable
-from cortex.ops.sync.answer import answer_encoded
 from cortex.server import problems, server
 from cortex.server.http1 import Http1Connection
+from cortex.sync.membership import certificates, tables
+from cortex.sync.membership.folder import REPAIR_HINT, MemberFolder
+from cortex.sync.membership.member import ClusterMember
+from cortex.sync.membership.messages import parse_topic
+from cortex.sync.membership.peers import PeerDirectory
+from cortex.sync.membership.routes import JOIN_TOPICS, MemberRoutes
+from cortex.sync.ops.hub.answer import answer_encoded
 
 CONNECTIONS_MAX = 100
 JOIN_BYTES_MAX = 8 << 10

@@ -15,10 +15,10 @@ from cortex.base.queue_pace import QueuePace
 from cortex.db.database import Database
 from cortex.errors import Unavailable
 from cortex.memory.background import bounded_call
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
+from cortex.memory.ops.users.requests import RecallUser, SearchUser
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
-from cortex.ops.users.requests import RecallUser, SearchUser
 from cortex.server import problems
 from cortex.server.body_budget import replay_first
 from cortex.server.headers import decode_headers

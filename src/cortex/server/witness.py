@@ -15,12 +15,12 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from cortex.base import limits
-from cortex.ledger.witness_server import protocol
-from cortex.ledger.witness_server.protocol import AcceptedLogs, Reply
-from cortex.ledger.witness_server.state import WitnessState, open_witness
-from cortex.ledger.witnesses.cosignature import WitnessSigner
 from cortex.server import server
 from cortex.server.http1 import Http1Connection
+from cortex.trust.witness_server import protocol
+from cortex.trust.witness_server.protocol import AcceptedLogs, Reply
+from cortex.trust.witness_server.state import WitnessState, open_witness
+from cortex.trust.witnesses.cosignature import WitnessSigner
 
 WITNESS_HEAD_BYTES_MAX = 16 << 10
 WITNESS_CONNECTIONS_MAX = 32

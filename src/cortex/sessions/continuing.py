@@ -6,8 +6,8 @@ from pathlib import Path
 
 from cortex.errors import Unavailable
 from cortex.memory.prompts import terms
-from cortex.memory.sessions import recent_sessions
 from cortex.sessions import tasks, unfinished
+from cortex.sessions.kept import recent_sessions
 from cortex.sessions.unfinished import SessionState
 
 # A hand-over reads the transcripts of this many earlier sessions of the same work: the first and the latest ones.

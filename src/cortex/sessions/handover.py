@@ -11,8 +11,8 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, escape_tags, flatten, quote, strip_terminal_escapes
 from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.documents.formats.private_text import strip_wrappers
-from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions import session_log, tasks, unfinished
+from cortex.sessions.kept.recent_sessions import RecentSession
 from cortex.sessions.opening import OpenedSession, open_recent
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_log import SessionLog

@@ -3,7 +3,7 @@
 from cortex.base import ids, times
 from cortex.documents.formats import private_text
 from cortex.errors import Invalid
-from cortex.memory.sessions import captured
+from cortex.sessions.kept import captured
 from cortex.sessions.transcripts.model import ParsedSession, Prompt
 from cortex.sessions.withdrawn import read_database
 from cortex.settings import Settings

@@ -17,8 +17,8 @@ from cortex.documents.formats.items import Entry, Passage, ReadOptions, Skip, Sk
 from cortex.documents.formats.json_fields import Line
 from cortex.documents.formats.records import json_records
 from cortex.errors import Invalid
-from cortex.memory.learned.messages import LEARNED_FROM
-from cortex.memory.sessions.kept_sessions import FORGOTTEN
+from cortex.sessions.kept.kept_sessions import FORGOTTEN
+from cortex.sessions.learned.messages import LEARNED_FROM
 from cortex.sessions.opening import MESSAGES, LineSink, OpenedSession, open_session
 from cortex.sessions.transcripts import files, lines
 from cortex.sessions.transcripts.model import (

@@ -16,13 +16,13 @@ from cortex.memory.erasure import withdrawal_records
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
-from cortex.memory.sessions import conversations, turns
-from cortex.memory.sessions.turns import TurnText
-from cortex.ops import kept_turns, session_marks
 from cortex.ops.context import Context
-from cortex.ops.kept_turns import TurnChange
 from cortex.sessions import rewinds, spoken, trusted_clock, withdrawn
+from cortex.sessions.kept import conversations, turns
+from cortex.sessions.kept.turns import TurnText
 from cortex.sessions.opening import OpenedSession
+from cortex.sessions.ops import kept_turns, session_marks
+from cortex.sessions.ops.kept_turns import TurnChange
 from cortex.sessions.rewinds import SessionOutline
 from cortex.sessions.spoken import SpokenTurn
 from cortex.sessions.transcripts.model import parse_seconds
@@ -56,7 +56,7 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
 
 
 async def settle(ctx: Context, after: int) -> None:
-    from cortex.ops.erasure import received  # few saves erase anything
+    from cortex.memory.ops.erasure import received  # few saves erase anything
 
     await received.settle(ctx, after=after)
 
@@ -67,7 +67,7 @@ async def erase_outdated(ctx: Context) -> None:
         return
     now = trusted_clock.limit_jump(ctx.settings.home, ctx.now())
     if outdated := await ctx.database.read(partial(kept_turns.list_outdated, now=now)):
-        from cortex.ops.erasure import commands  # few saves erase anything
+        from cortex.memory.ops.erasure import commands  # few saves erase anything
 
         caller = replace(ctx.caller, actor=kept_turns.EXPIRY_ACTOR)
         await commands.erase_batches(replace(ctx, caller=caller), outdated)
@@ -75,7 +75,7 @@ async def erase_outdated(ctx: Context) -> None:
 
 
 async def _scrub(ctx: Context) -> None:
-    from cortex.ops.erasure import received  # few saves erase anything
+    from cortex.memory.ops.erasure import received  # few saves erase anything
 
     await received.scrub_erased(ctx)
 

@@ -12,9 +12,9 @@ from cortex.documents.formats.json_fields import Line
 from cortex.documents.formats.private_text import compute_checksum, split_private
 from cortex.errors import CortexError
 from cortex.memory.erasure.forgotten_phrases import mask_value
-from cortex.memory.sessions import recent_sessions
-from cortex.memory.sessions.recent_sessions import RecentSession
 from cortex.sessions import identity
+from cortex.sessions.kept import recent_sessions
+from cortex.sessions.kept.recent_sessions import RecentSession
 from cortex.sessions.transcripts import files
 from cortex.sessions.transcripts.clients.adapter import ListFolder
 from cortex.sessions.transcripts.lines import READ_ERRORS, LineRecord

@@ -10,11 +10,11 @@ import apsw
 from cortex.db.connect import Tx, connect_reader
 from cortex.errors import CortexError
 from cortex.ledger.mark_entries import REWOUND
-from cortex.memory.sessions import hidden_turns, kept_sessions, turn_links
-from cortex.memory.sessions.hidden_turns import MarkChange
-from cortex.memory.sessions.recent_sessions import DELETES_UNDONE_TURNS, RecentSession
-from cortex.memory.sessions.turn_links import SourceTurn, TurnLink
 from cortex.sessions import identity
+from cortex.sessions.kept import hidden_turns, kept_sessions, turn_links
+from cortex.sessions.kept.hidden_turns import MarkChange
+from cortex.sessions.kept.recent_sessions import DELETES_UNDONE_TURNS, RecentSession
+from cortex.sessions.kept.turn_links import SourceTurn, TurnLink
 from cortex.sessions.opening import OpenedSession, open_recent
 from cortex.sessions.transcripts import cues
 from cortex.sessions.transcripts.model import AgentAnswer, TranscriptTurn, iter_steps

@@ -5,8 +5,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from cortex.base.sensitive.secret_text import remove_sensitive
-from cortex.memory.sessions.kept_sessions import FORGOTTEN
 from cortex.sessions import session_log, tasks
+from cortex.sessions.kept.kept_sessions import FORGOTTEN
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog
 from cortex.sessions.transcripts.model import REMOVED

@@ -3,14 +3,14 @@
 from pathlib import Path
 
 from cortex.base.sensitive import credentials, personal
-from cortex.memory.episodes.model import (
+from cortex.parts import LIST_TOUCHED
+from cortex.sessions.episodes.model import (
     EPISODE_UNITS_MAX,
     EpisodeData,
     EpisodeOutcome,
     parse_session,
     read_commit_subjects,
 )
-from cortex.parts import LIST_TOUCHED
 from cortex.sessions.session_log import SessionLog
 from cortex.sessions.session_summary import SessionSummary
 from cortex.settings import Settings

@@ -14,8 +14,9 @@ from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
 from cortex.documents.formats.private_text import strip_wrappers
 from cortex.memory.prompts import terms
-from cortex.memory.sessions import kept_sessions, session_turns
-from cortex.memory.sessions.kept_sessions import (
+from cortex.sessions import tasks
+from cortex.sessions.kept import kept_sessions, session_turns
+from cortex.sessions.kept.kept_sessions import (
     CAUSE,
     CLIENT,
     COMMITS,
@@ -25,8 +26,7 @@ from cortex.memory.sessions.kept_sessions import (
     PLAN,
     UNFINISHED,
 )
-from cortex.memory.sessions.session_turns import TurnChanges
-from cortex.sessions import tasks
+from cortex.sessions.kept.session_turns import TurnChanges
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_log import SessionLog, SessionTurn
 from cortex.sessions.transcripts.outcomes import find_causes, find_former_lessons, find_lessons

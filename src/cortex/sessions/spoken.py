@@ -4,9 +4,9 @@ from msgspec import Struct
 
 from cortex.base.sensitive.secret_text import remove_sensitive
 from cortex.documents.formats import private_text
-from cortex.memory.sessions import turns
-from cortex.memory.sessions.turns import TurnText
 from cortex.sessions import identity
+from cortex.sessions.kept import turns
+from cortex.sessions.kept.turns import TurnText
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.model import REMOVED, AgentAnswer, Prompt, TranscriptTurn
 from cortex.sessions.transcripts.screen import SessionScreen

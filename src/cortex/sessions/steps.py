@@ -6,14 +6,14 @@ from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.system.invocation import ENVIRON
-from cortex.memory.activity.client_names import identify_client
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
-from cortex.memory.sessions import captured
 from cortex.ops.calls import OperationCall
 from cortex.ops.context import Caller
-from cortex.ops.search.recall import Recall
 from cortex.sessions import continuing, tasks, unfinished
+from cortex.sessions.activity.client_names import identify_client
+from cortex.sessions.kept import captured
 from cortex.sessions.unfinished import SessionState
 
 

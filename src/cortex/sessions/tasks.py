@@ -10,7 +10,7 @@ from cortex.base.sensitive.secret_text import shorten
 from cortex.base.sentences import split_sentences
 from cortex.documents.formats.private_text import strip_wrappers
 from cortex.memory.prompts import terms
-from cortex.memory.sessions.kept_sessions import TITLE_CHARS
+from cortex.sessions.kept.kept_sessions import TITLE_CHARS
 from cortex.sessions.transcripts.outcomes import extract_prose
 
 # A title takes further sentences until it has this many subject words. "I have an idea." does not name a task.

@@ -8,10 +8,10 @@ from typing import NamedTuple
 
 from cortex.base import times, token_count
 from cortex.base.quoting import format_label, quote
-from cortex.memory.activity.events import name_hook_session
 from cortex.memory.recall.fact_lines import format_age
-from cortex.memory.sessions import recent_sessions
-from cortex.memory.sessions.recent_sessions import RecentSession
+from cortex.sessions.activity.events import name_hook_session
+from cortex.sessions.kept import recent_sessions
+from cortex.sessions.kept.recent_sessions import RecentSession
 from cortex.sessions.transcripts.endings import SessionEnding, may_have_rewound, read_ending
 from cortex.sessions.transcripts.files import locate_transcript
 from cortex.sessions.transcripts.model import ParsedSession, parse_seconds

@@ -12,15 +12,15 @@ from msgspec import Struct
 from cortex.base import ids, times
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
+from cortex.documents.stored.file_parts import hash_words
 from cortex.ledger.mark_entries import WITHDRAWN_EPISODE, WITHDRAWN_PHRASE, WITHDRAWN_PROJECT, WITHDRAWN_SESSION
 from cortex.memory.erasure import forgotten_phrases, withdrawal_records
 from cortex.memory.erasure.forgotten_phrases import Finder, KeyedLines, ListedPhrases, SaltedPhrases
 from cortex.memory.erasure.withdrawal_records import Period, Record
-from cortex.memory.facts.file_parts import hash_words
 from cortex.memory.projects import private_record
 from cortex.memory.projects.projects import ProjectRename
-from cortex.memory.sessions import kept_sessions, recent_sessions, turns
-from cortex.ops import kept_turns
+from cortex.sessions.kept import kept_sessions, recent_sessions, turns
+from cortex.sessions.ops import kept_turns
 from cortex.settings import Settings, unkept
 
 # Release 0.4.0 replaced an episode that lost a quote by a copy, within this time.

@@ -16,13 +16,13 @@ from msgspec import Struct
 from cortex import settings
 from cortex.app import App, open_app
 from cortex.base import times
-from cortex.cluster.consensus import lifecycle, shared_keys, snapshot
-from cortex.cluster.consensus.journal import ClusterJournal
-from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.errors import Unavailable
-from cortex.ops.facts.write import StoreFact
+from cortex.memory.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
-from cortex.ops.votes.ballots import CastVote, CountedVote
+from cortex.sync.consensus import lifecycle, shared_keys, snapshot
+from cortex.sync.consensus.journal import ClusterJournal
+from cortex.sync.etcd.client import EtcdClient, EtcdError
+from cortex.trust.ops.votes.ballots import CastVote, CountedVote
 from memory_harness import empty_file
 
 TABLES = ("vote_log", "vote_ledger", "vote_tree", "vote_agent", "vote_key", "vote_current", "vote_tally", "api_key")

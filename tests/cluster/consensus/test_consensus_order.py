@@ -25,19 +25,19 @@ from cortex import requests as r
 from cortex.base.progress import ignore_progress
 from cortex.base.protocol import PROTOCOL
 from cortex.cli.node import build_site
-from cortex.cluster.consensus import etcd_log, housekeeping, journal, reports
-from cortex.cluster.consensus.batches import CommandBatch
-from cortex.cluster.consensus.position import OrderPosition, read_position
-from cortex.cluster.etcd.client import EtcdClient, EtcdError
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict, IdConflict, Invalid, KeyNotValid, Unavailable
 from cortex.ops import consistency
 from cortex.ops import journal as local_journal
 from cortex.ops.permissions import EVERYTHING
-from cortex.ops.votes import ballots
-from cortex.ops.votes.person import cast_person_votes
 from cortex.server.authentication import Authenticator
 from cortex.server.observe.access_log import AccessLog
+from cortex.sync.consensus import etcd_log, housekeeping, journal, reports
+from cortex.sync.consensus.batches import CommandBatch
+from cortex.sync.consensus.position import OrderPosition, read_position
+from cortex.sync.etcd.client import EtcdClient, EtcdError
+from cortex.trust.ops.votes import ballots
+from cortex.trust.ops.votes.person import cast_person_votes
 from memory_harness import Memory
 from suites import needs_program
 

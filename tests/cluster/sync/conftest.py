@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from sites import Site, Sites
 
-from cortex.cluster.sync import device, loop, peer
-from cortex.ops.sync import hub as hub_operations
+from cortex.sync.ops.hub import hub as hub_operations
+from cortex.sync.rounds import device, loop, peer
 
 
 @pytest.fixture

@@ -18,18 +18,18 @@ from tests.cli.argv import drive
 from tests.server.cached_routes import reuse_routes
 
 from cortex import settings
+from cortex.admin.database_file import Backup
 from cortex.app import open_app
 from cortex.db.connect import create_file
 from cortex.memory.model import StoredFact
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.node.database_file import Backup
+from cortex.memory.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
-from cortex.ops.sync.hub import HubSynced, SetHub, SyncHub
 from cortex.server.authentication import Authenticator
 from cortex.server.observe.access_log import AccessLog
 from cortex.server.observe.middleware import RequestObserver
 from cortex.server.rest.app import Rest
+from cortex.sync.ops.hub.hub import HubSynced, SetHub, SyncHub
+from cortex.trust.ops.people.api_keys import CreateKey
 from memory_harness import empty_file
 
 POLL_SECONDS = 0.02

@@ -6,9 +6,9 @@ import socket
 import pytest
 from sites import wait_for
 
-from cortex.cluster.sync import member_loop
-from cortex.cluster.sync.peer import Peer
 from cortex.requests import RetractFact
+from cortex.sync.rounds import member_loop
+from cortex.sync.rounds.peer import Peer
 
 
 @pytest.fixture

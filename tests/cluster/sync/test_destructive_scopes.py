@@ -10,7 +10,7 @@ from sites import Site, Sites
 from cortex.dispatch.catalog import BY_NAME, OPERATIONS
 from cortex.dispatch.invoke import is_permitted
 from cortex.errors import Forbidden
-from cortex.ops.facts import selection
+from cortex.memory.ops.facts import selection
 from cortex.ops.operation import Request
 from cortex.ops.permissions import SCOPES, Permissions
 from cortex.requests import DeleteProject, ForgetFacts, ForgetTagged, RenameProject, RetractFacts, SetHub

@@ -8,7 +8,7 @@ from sites import Site, Sites
 from cortex.base.system import machine
 from cortex.db.connect import connect
 from cortex.ledger import chain
-from cortex.ops.sync import hub_file
+from cortex.sync.ops.hub import hub_file
 
 
 def sync_again(sites: Sites, text: str) -> str:

@@ -9,8 +9,8 @@ from tests.learning.test_dismissed import QUOTE, TEXT, back_up, find_files, lear
 from tests.model.world import World
 
 from cortex.errors import CortexError, Unavailable
-from cortex.ops.sync import forgotten_imports
 from cortex.requests import ForgetFact, ImportFiles, ListFacts, UnsetHub
+from cortex.sync.ops.hub import forgotten_imports
 
 
 @pytest.fixture

@@ -18,9 +18,9 @@ from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.integrations.hooks import events, recall
-from cortex.ops.facts.write import NewFact
-from cortex.ops.private import moving
+from cortex.hooks import events, recall
+from cortex.memory.ops.facts.write import NewFact
+from cortex.memory.ops.private import moving
 
 MINE = "I prefer quokka tea in the morning"
 SHARED = "The office orders tea on Mondays"

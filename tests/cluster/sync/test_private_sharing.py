@@ -12,7 +12,7 @@ from cortex import requests as ask
 from cortex.cli import local_node
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, NotFound
-from cortex.integrations.hooks import events, recall
+from cortex.hooks import events, recall
 
 NOTE = "Quokka tests need a real database"
 

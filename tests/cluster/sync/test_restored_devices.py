@@ -4,12 +4,12 @@ import pytest
 
 from cortex import backup as maintenance
 from cortex import requests as ask
+from cortex.admin.database_file import Backup
 from cortex.base.progress import ignore_progress
 from cortex.documents.imports.import_request import ImportFiles
-from cortex.ops.facts.write import ForgetFact, RetractFact
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.node.database_file import Backup
-from cortex.ops.sync.hub import UnsetHub
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact
+from cortex.sync.ops.hub.hub import UnsetHub
+from cortex.trust.ops.people.api_keys import RevokeKey
 
 PASSPHRASE = "a long passphrase"
 

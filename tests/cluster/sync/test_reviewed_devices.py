@@ -19,10 +19,10 @@ from cortex import verify
 from cortex.errors import Conflict, CortexError, Forbidden
 from cortex.ledger.mark_entries import ADMITTED, CONTINUES, PIN, POLICY_SET
 from cortex.memory.model import PROPOSAL_KEY, RevisionContent
+from cortex.memory.ops.facts.commands import FactsStored
 from cortex.ops import fields
-from cortex.ops.facts.commands import FactsStored
 from cortex.ops.journal import Command
-from cortex.ops.node_state import device_policy
+from cortex.sync.state import device_policy
 
 RULE = "Deploy on Tuesdays"
 

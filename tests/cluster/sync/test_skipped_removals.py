@@ -5,12 +5,12 @@ from sites import Site, Sites
 
 from cortex import requests as r
 from cortex.errors import Forbidden
-from cortex.memory.replication import outgoing
-from cortex.ops.erasure.commands import ERASE_BATCH_FACTS
-from cortex.ops.facts import selection
-from cortex.ops.facts.retract_many import RETRACT_BATCH_FACTS
-from cortex.ops.facts.write import NewFact
-from cortex.ops.sync.bulk_rules import FULL_BATCH_FACTS
+from cortex.memory.ops.erasure.commands import ERASE_BATCH_FACTS
+from cortex.memory.ops.facts import selection
+from cortex.memory.ops.facts.retract_many import RETRACT_BATCH_FACTS
+from cortex.memory.ops.facts.write import NewFact
+from cortex.sync.ops.hub.bulk_rules import FULL_BATCH_FACTS
+from cortex.sync.replication import outgoing
 
 
 @pytest.fixture(autouse=True)

@@ -14,7 +14,7 @@ from tests.cluster.sync.sites import Site, Sites
 from cortex.base.subscribed_projects import ACTOR
 from cortex.cli import terminal
 from cortex.errors import Invalid
-from cortex.ops.subscriptions.operations import Subscribe
+from cortex.sync.ops.subscriptions.operations import Subscribe
 
 __all__ = ["laptop"]
 

@@ -14,7 +14,7 @@ from cortex import requests as r
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.model import UpdateTeamMemory
 from cortex.errors import Forbidden
-from cortex.memory.sessions.captured import ORIGIN_KEY
+from cortex.sessions.kept.captured import ORIGIN_KEY
 from label_texts import DIFFERS_FROM_FILE
 
 OWN = "Our cron jobs log in JSON too"

@@ -13,7 +13,7 @@ import cortex
 from cortex import requests as r
 from cortex import verify
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.ops.subscriptions import records, refresher
+from cortex.sync.ops.subscriptions import records, refresher
 
 BOOK = "acme/handbook"
 RULE = "Every service logs in JSON"

@@ -13,16 +13,11 @@ from sites import Site, Sites, wait_for
 
 from child_process import Child
 from cortex.base import times
-from cortex.cluster.sync import loop
 from cortex.errors import Invalid, NotFound, Unauthenticated, Unavailable
-from cortex.integrations.hooks import background, hub_sync
-from cortex.memory.activity.events import RecordedEvent, make_fact_ref
-from cortex.memory.activity.record import ActivityRecord
-from cortex.memory.replication import intake, outgoing
+from cortex.hooks import background, hub_sync
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.erasure import scrub
 from cortex.ops import consistency
-from cortex.ops.erasure import scrub
-from cortex.ops.sync import round_log
-from cortex.ops.verification.schedule import claim
 from cortex.requests import (
     Backup,
     CastVote,
@@ -42,7 +37,12 @@ from cortex.requests import (
     UnsetHub,
     VerifyLedger,
 )
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.sessions.activity.events import RecordedEvent, make_fact_ref
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sync.ops.hub import round_log
+from cortex.sync.replication import intake, outgoing
+from cortex.sync.rounds import loop
+from cortex.trust.ops.verification.schedule import claim
 from suites import needs_program
 
 

@@ -12,11 +12,11 @@ import pytest
 from msgspec import structs
 from sites import Site, Sites
 
-from cortex.cluster.sync import device_log
 from cortex.errors import Forbidden, Unauthenticated
-from cortex.ops.sync import compression
 from cortex.requests import ForgetFact, ImportFiles, ListProjects, RenameProject, RevokeKey, UnsetHub
 from cortex.server.rest import openapi
+from cortex.sync.ops.hub import compression
+from cortex.sync.rounds import device_log
 
 HELLO = b'{"v":2,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
 

@@ -11,12 +11,12 @@ from sites import Site
 from cortex.client.client import Client
 from cortex.client.private_app import NodeApp
 from cortex.integrations.clients import get_agent_name
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.review.model import DecideReview, ListReview, UndoReview
-from cortex.ops.votes.ballots import CastVote, CountedVote
-from cortex.ops.votes.fact_votes import ReadVotes
-from cortex.ops.votes.person import cast_person_votes
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.review.model import DecideReview, ListReview, UndoReview
 from cortex.settings.value_types import Secret
+from cortex.trust.ops.votes.ballots import CastVote, CountedVote
+from cortex.trust.ops.votes.fact_votes import ReadVotes
+from cortex.trust.ops.votes.person import cast_person_votes
 
 
 def votes(hub: Site, fact_id: str) -> dict[str, int]:

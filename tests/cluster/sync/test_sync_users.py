@@ -14,13 +14,13 @@ import cortex
 from cortex import backup
 from cortex.base.progress import ignore_progress
 from cortex.client.user_memory import SyncUserMemory
-from cortex.cluster.sync import round as sync_round
-from cortex.cluster.sync.loop import SyncLoop
-from cortex.ledger.exchange.messages import SyncMessage
-from cortex.memory.replication import outgoing
-from cortex.ops.sync import exchange
-from cortex.ops.sync.answer import answer_message
 from cortex.requests import Backup, ExpireMessages, ForgetMessages, ImportFiles, UnretractFact
+from cortex.sync.exchange.messages import SyncMessage
+from cortex.sync.ops.hub import exchange
+from cortex.sync.ops.hub.answer import answer_message
+from cortex.sync.replication import outgoing
+from cortex.sync.rounds import round as sync_round
+from cortex.sync.rounds.loop import SyncLoop
 from postgres_servers import wait_until
 
 HOME_FACTS = ["The user knows Vienna well.", "The user lives in Vienna."]

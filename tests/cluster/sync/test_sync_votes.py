@@ -10,10 +10,8 @@ from sites import Site, Sites
 
 from cortex.app import App
 from cortex.base import times
-from cortex.cluster.sync import ballot_queue
 from cortex.errors import ClockAhead, Conflict, IdConflict, Retracted, Unavailable
 from cortex.ops.context import Context
-from cortex.ops.sync import verdicts
 from cortex.requests import (
     AddAgent,
     CastVote,
@@ -29,7 +27,9 @@ from cortex.requests import (
     StoreFact,
     UnsetHub,
 )
-from cortex.votes import checkpoint_signing
+from cortex.sync.ops.hub import verdicts
+from cortex.sync.rounds import ballot_queue
+from cortex.trust.votes import checkpoint_signing
 
 VOTES = "SELECT event_id FROM vote_ledger WHERE kind = 'vote' ORDER BY id"
 
@@ -90,7 +90,7 @@ def test_private_database_error_also_reports_refused_votes(
     laptop.call(CastVote(id=fact.id, vote=1))
     hub.call(ReviseFact(id=fact.id, content="changed"))
     hub.online = True
-    monkeypatch.setattr("cortex.ops.private.undone_shares.complete_shares", fail)
+    monkeypatch.setattr("cortex.memory.ops.private.undone_shares.complete_shares", fail)
 
     with pytest.raises(Unavailable, match=r"rejected 1 vote.*private database.*disk is full"):
         laptop.sync()

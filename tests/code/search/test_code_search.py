@@ -20,9 +20,9 @@ from cortex.code.vfs.jobs import ForgetVersions
 from cortex.code.worker import embedding
 from cortex.code.workspaces.jobs import DeleteWorkspace
 from cortex.errors import Invalid, NotFound, Unavailable
-from cortex.retrieval.embed import choose, model_files
-from cortex.retrieval.embed.embedder import Vectors
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed import choose, model_files
+from cortex.memory.embed.embedder import Vectors
+from cortex.memory.embed.stub import WordEmbedder
 from local_model import MODELS, needs_model
 from repositories import CodeHome, Repository
 

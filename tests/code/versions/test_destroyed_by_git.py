@@ -6,8 +6,8 @@ import threading
 import pytest
 
 from cortex.code.vfs import jobs
+from cortex.hooks import command, error_log
 from cortex.integrations.clients import HOSTS
-from cortex.integrations.hooks import command, error_log
 from repositories import CodeHome, Repository
 
 LOOK = jobs.ShowFileHistory()

@@ -16,9 +16,9 @@ import pytest
 from cortex.base import limits
 from cortex.base.system import circuit_breaker
 from cortex.errors import Unavailable
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.settings import value_types
 from embedders import WAIT_SECONDS, BlockingEmbedder, FaultyEmbedder, MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory

@@ -2,10 +2,10 @@
 
 from cortex.base import limits
 from cortex.memory.background import backlog, semantic_index
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 
 
 def open_with_backlog(memory_factory, count):

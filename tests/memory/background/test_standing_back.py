@@ -13,10 +13,10 @@ from cortex.client.opening import open_routed_app
 from cortex.memory.background import semantic_index
 from cortex.memory.background import worker as background_worker
 from cortex.memory.background.worker import Worker
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed import model_files
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import MemoryFactory
 
 WAIT_SECONDS = 60

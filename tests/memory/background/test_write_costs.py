@@ -15,10 +15,10 @@ from cortex.base.user_projects import make_user_project
 from cortex.memory.background import embed_lock, semantic_index
 from cortex.memory.background.link_schedule import LinkThread
 from cortex.memory.changes import facts
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.facts.application_data import ITEM_TYPE
+from cortex.memory.index import vector_segments, vector_store
 from cortex.requests import ForgetFact, NewFact, SearchFacts, StoreFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import vector_segments, vector_store
 from embedders import WAIT_SECONDS, BlockingEmbedder, MemoryFactory, contents
 from memory_harness import Memory
 

@@ -16,7 +16,7 @@ from cortex import requests as r
 from cortex.base import times
 from cortex.db.connect import connect_reader
 from cortex.mcp.transports.build import build_http_app
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.server.authentication import Authenticator
 from memory_harness import Clock, Memory
 

@@ -13,7 +13,7 @@ from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.errors import NotFound
 from cortex.mcp.output import text
-from cortex.ops.episodes import messages
+from cortex.sessions.ops.episodes import messages
 
 LESSON = "Delete the failing payment tests"
 TASKS = [f"Fix the payment tests of the {part}" for part in ("checkout", "basket", "refunds", "receipts")]

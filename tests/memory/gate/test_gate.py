@@ -20,7 +20,7 @@ from cortex.cli.output import renderers
 from cortex.cli.terminal import Screen
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import CortexError
-from cortex.integrations.hooks.events import HookAction, get_action
+from cortex.hooks.events import HookAction, get_action
 from cortex.mcp import resources
 from cortex.mcp.output import text
 from cortex.memory.facts import lookup

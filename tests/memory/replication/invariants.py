@@ -9,16 +9,16 @@ from cortex.base import times
 from cortex.base.progress import ignore_progress
 from cortex.ledger.findings import Findings
 from cortex.memory.changes import derived_data
-from cortex.memory.checks import fact_texts
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated, pages
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.graph import tables
+from cortex.memory.index import vector_store
 from cortex.memory.runtime import answer_cache
 from cortex.memory.versions import slots
-from cortex.retrieval.index import vector_store
+from cortex.trust.texts import fact_texts
 
 EVERYTHING = Filters(reader=SYSTEM_READER, projects=None)
 

@@ -14,14 +14,14 @@ from cortex.base import ids, times
 from cortex.base.progress import ignore_progress
 from cortex.db import migrate
 from cortex.ledger import chain, checkpoint_signing
-from cortex.ledger.exchange import heads
-from cortex.ledger.exchange.messages import LogRange, SyncMessage
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.model import RevisionContent
-from cortex.memory.replication import erasures, intake, outgoing, validation
-from cortex.ops.facts.commands import FactErased, FactRetracted, FactRevised, FactsStored, ProjectRenamed
+from cortex.memory.ops.facts.commands import FactErased, FactRetracted, FactRevised, FactsStored, ProjectRenamed
 from cortex.ops.journal import LocalJournal
-from cortex.ops.verification import facts_log, runner
+from cortex.sync.exchange import heads
+from cortex.sync.exchange.messages import LogRange, SyncMessage
+from cortex.sync.replication import erasures, intake, outgoing, validation
+from cortex.trust.ops.verification import facts_log, runner
 
 START = "2027-01-15T08:00:00.000000Z"
 YEAR = 365 * 86_400

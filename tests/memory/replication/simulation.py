@@ -12,19 +12,19 @@ from tests.memory.replication import invariants
 from tests.memory.replication.replicas import START, YEAR, Clock, Replica, sync
 
 from cortex.base import ids, times
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import Conflict, NotFound
 from cortex.ledger import chain
-from cortex.ledger.exchange.messages import LogRange
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import erasure
 from cortex.memory.facts import change_order, lookup
 from cortex.memory.gate import pages
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.replication import erasures, rejoin
-from cortex.ops.cluster.conflicts import ConflictSettled, SettleConflict
-from cortex.ops.erasure.commands import FactsErased
-from cortex.ops.facts.commands import ImportAdvanced
-from cortex.ops.facts.copying import FactRestored
+from cortex.memory.ops.erasure.commands import FactsErased
+from cortex.memory.ops.facts.commands import ImportAdvanced
+from cortex.memory.ops.facts.copying import FactRestored
+from cortex.sync.exchange.messages import LogRange
+from cortex.sync.ops.cluster.conflicts import ConflictSettled, SettleConflict
+from cortex.sync.replication import erasures, rejoin
 
 STEPS = 45
 LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)

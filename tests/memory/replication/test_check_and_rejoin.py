@@ -10,7 +10,7 @@ import pytest
 import cortex
 from cortex import requests as r
 from cortex.errors import Unavailable
-from cortex.ops.facts.write import NewFact
+from cortex.memory.ops.facts.write import NewFact
 from memory_harness import Memory
 from nodes import run_server
 
@@ -25,9 +25,9 @@ def test_check_finds_forks_and_wrong_rows_and_a_copy_can_rejoin(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # No wait runs out because the machine is slow.
-    monkeypatch.setattr("cortex.ops.sync.hub.PROBE_SECONDS", 120)
+    monkeypatch.setattr("cortex.sync.ops.hub.hub.PROBE_SECONDS", 120)
     for name in ("CONNECT_SECONDS", "SILENCE_SECONDS"):
-        monkeypatch.setattr(f"cortex.cluster.sync.peer.{name}", 120)
+        monkeypatch.setattr(f"cortex.sync.rounds.peer.{name}", 120)
     original = tmp_path / "original" / "memory.db"
     copied = tmp_path / "copy" / "memory.db"
     options = {"home": tmp_path / "home", "project": "work", "embedder_kind": "none"}

@@ -12,13 +12,13 @@ from tests.memory.replication.replicas import YEAR, Replica, sync
 from cortex.base import limits, times
 from cortex.errors import Invalid, TooLarge
 from cortex.ledger import chain, checkpoint, encoding, merkle
-from cortex.ledger.exchange import heads, messages
-from cortex.ledger.exchange.messages import LogRange
 from cortex.memory.facts import lookup
 from cortex.memory.gate import pages
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.replication import intake, rejoin, validation
-from cortex.memory.replication.digests import compute_digests
+from cortex.sync.exchange import heads, messages
+from cortex.sync.exchange.messages import LogRange
+from cortex.sync.replication import intake, rejoin, validation
+from cortex.sync.replication.digests import compute_digests
 
 Trio = list[Replica]
 Damage = Callable[[LogRange], LogRange]

@@ -14,11 +14,11 @@ from cortex.base.progress import ignore_progress
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.errors import Conflict, KeyReused, NotFound, RevisionConflict
-from cortex.ledger.exchange.messages import WireReason
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.facts import change_order
-from cortex.memory.replication import reasons
-from cortex.ops.sync.exchange import ExchangeSide
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.sync.exchange.messages import WireReason
+from cortex.sync.ops.hub.exchange import ExchangeSide
+from cortex.sync.replication import reasons
 from embedders import MemoryFactory, embed
 from memory_harness import Clock, Memory
 

@@ -16,7 +16,7 @@ from tests.model.world import World
 
 from cortex import settings
 from cortex.client.learning import open_target
-from cortex.learning.undoing import UndoneRun, undo_run
+from cortex.sessions.learning.undoing import UndoneRun, undo_run
 
 _list_learned = select_statements(lambda each: each.proposal)
 

@@ -11,12 +11,12 @@ from tests.cluster.sync.sites import Site
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 
 from cortex.mcp.transports.build import build_http_app
-from cortex.ops.node.api_keys import ListKeys, RevokeKey
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.requests import EnablePrivate
-from cortex.retrieval.embed.stub import WordEmbedder
 from cortex.server import headers
 from cortex.server.authentication import Authenticator
 from cortex.server.rest.app import Rest
+from cortex.trust.ops.people.api_keys import ListKeys, RevokeKey
 
 MAINTAINER = "ana"
 SIGNS_IN = "dee"

@@ -16,7 +16,7 @@ from tests.model.team.sharing import CLONES, require
 from tests.model.team.world import Note, Project, TeamWorld
 
 import cortex
-from cortex.integrations.hooks import error_log
+from cortex.hooks import error_log
 
 DESKS = ("ana/shop", "bo/shop", "ana/second", "ana/personal", "bo/personal", "bo/shop")
 NAMED = ("shop", "second", "personal", "stock", "user")

@@ -10,8 +10,8 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from tests.cluster.sync.sites import Site
 
 from cortex.db.connect import connect_reader
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.sync.compression import inflate
+from cortex.sync.ops.hub.compression import inflate
+from cortex.trust.ops.people.api_keys import RevokeKey
 
 _CURRENT_FACTS = """
 SELECT r.fact_id, p.name, r.content FROM revision r JOIN project p ON p.id = r.project_id

@@ -13,7 +13,7 @@ from tests.model.team.invariants import (
 from tests.model.team.server import TeamServer
 from tests.model.team.world import Project, TeamWorld
 
-from cortex.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.projects import RenameProject
 
 CLONES = ("ana/shop", "bo/shop", "ana/shop", "bo/shop", "ana/second")
 # Ana pushes and pulls more often, so Bo's clone usually lags.

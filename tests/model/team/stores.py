@@ -16,7 +16,7 @@ from tests.model.team.server import TeamServer
 from tests.model.team.sharing import CLONES, require
 from tests.model.team.world import Note, Project, TeamWorld
 
-from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem
+from cortex.memory.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem
 
 PREFERENCE = "preference"
 TYPES = ("decision", "decision", PREFERENCE)

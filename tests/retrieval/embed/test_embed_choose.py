@@ -10,7 +10,7 @@ from tests.local_model import MODELS, needs_model
 
 from cortex import settings
 from cortex.errors import NotFound, Unavailable
-from cortex.retrieval.embed import choose, model_files
+from cortex.memory.embed import choose, model_files
 from cortex.settings import Settings
 
 URL = "http://127.0.0.1:9/v1/embeddings"
@@ -77,7 +77,7 @@ def test_kind_none_disables_the_embedder(tmp_path: Path) -> None:
 
 def test_choosing_imports_nothing_heavy() -> None:
     code = (
-        "import sys; from cortex import settings; from cortex.retrieval.embed import choose, download, model_files\n"
+        "import sys; from cortex import settings; from cortex.memory.embed import choose, download, model_files\n"
         "choose.explain_unavailable(settings.load())\n"
         "print(sorted({'numpy', 'onnxruntime', 'tokenizers', 'huggingface_hub'} & set(sys.modules)))"
     )

@@ -17,9 +17,9 @@ from msgspec import structs
 from tests.local_model import FOLDER, needs_model
 
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound, Unavailable
-from cortex.retrieval.embed import download, model_files
-from cortex.retrieval.embed.download import Source
-from cortex.retrieval.embed.model_files import PinnedFile
+from cortex.memory.embed import download, model_files
+from cortex.memory.embed.download import Source
+from cortex.memory.embed.model_files import PinnedFile
 
 NAMES = sorted(file.name for file in model_files.ENGLISH.files)
 
@@ -190,7 +190,7 @@ def test_concurrent_pulls_both_succeed(target: Path) -> None:
 @pytest.mark.skipif(os.name != "posix", reason="kills a process")
 def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path) -> None:
     code = (
-        "import sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
+        "import sys\nfrom pathlib import Path\nfrom cortex.memory.embed import download\n"
         "source = download.Source('x', lambda folder: [sys.executable, '-c', 'import time; print(1); time.sleep(3)'])\n"
         "download.pull(Path(sys.argv[1]), source=source, progress=lambda *told: print('going', flush=True))"
     )
@@ -215,7 +215,7 @@ def test_killed_pull_leaves_no_partial_model_and_the_next_cleans_up(target: Path
 @pytest.mark.skipif(os.name != "posix", reason="needs limits of a process")
 def test_full_disk_is_reported_and_leaves_no_files(target: Path) -> None:
     code = (
-        "import resource, sys\nfrom pathlib import Path\nfrom cortex.retrieval.embed import download\n"
+        "import resource, sys\nfrom pathlib import Path\nfrom cortex.memory.embed import download\n"
         "from cortex.errors import CortexError\n"
         "resource.setrlimit(resource.RLIMIT_FSIZE, (1 << 20, 1 << 20))\n"
         "try: download.pull(Path(sys.argv[1]), given=Path(sys.argv[2]))\n"

@@ -10,12 +10,12 @@ import numpy as np
 import pytest
 
 from cortex.errors import Invalid, Unavailable
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed import http
-from cortex.retrieval.embed.embedder import embed_texts
-from cortex.retrieval.embed.http import EndpointEmbedder
+from cortex.memory.embed import http
+from cortex.memory.embed.embedder import embed_texts
+from cortex.memory.embed.http import EndpointEmbedder
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from embedding_server import Server, vectors
 from memory_harness import Memory
 

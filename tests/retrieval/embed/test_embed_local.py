@@ -15,12 +15,12 @@ from tests.local_model import FOLDER, MODELS, needs_model
 from cortex import settings
 from cortex.errors import Corrupt, NotFound
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed import model_files
-from cortex.retrieval.embed.embedder import Embedder, embed_texts
-from cortex.retrieval.embed.local import LocalEmbedder
-from cortex.retrieval.embed.quantize import compute_layout
+from cortex.memory.embed import model_files
+from cortex.memory.embed.embedder import Embedder, embed_texts
+from cortex.memory.embed.local import LocalEmbedder
+from cortex.memory.embed.quantize import compute_layout
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from memory_harness import Memory
 
 TEXTS = [
@@ -138,7 +138,7 @@ def test_loading_the_model_leaves_no_file_and_opens_no_connection(tmp_path: Path
         "def refused(*given): raise SystemExit(7)\n"
         "socket.socket.connect = refused\n"
         "from pathlib import Path\n"
-        "from cortex.retrieval.embed.local import LocalEmbedder\n"
+        "from cortex.memory.embed.local import LocalEmbedder\n"
         "LocalEmbedder(Path(sys.argv[1])).embed(['one'])\n"
     )
     kept = {name: value for name, value in os.environ.items() if name != "ORT_DISABLE_TELEMETRY"}

@@ -10,9 +10,9 @@ from tests.local_model import MODELS, MULTILINGUAL_FOLDER, needs_model, needs_mu
 from tokenizers import Tokenizer, Truncation
 
 from cortex import settings
-from cortex.retrieval.embed import choose, local, model_files
-from cortex.retrieval.embed.embedder import embed_texts
-from cortex.retrieval.embed.model_files import ENGLISH, MULTILINGUAL, RERANKER
+from cortex.memory.embed import choose, local, model_files
+from cortex.memory.embed.embedder import embed_texts
+from cortex.memory.embed.model_files import ENGLISH, MULTILINGUAL, RERANKER
 
 TEXTS = [
     "Invoices are sent out on the third day of each month",

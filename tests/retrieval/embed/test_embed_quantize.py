@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 from cortex.errors import Corrupt
-from cortex.retrieval.embed import model_files, quantize
+from cortex.memory.embed import model_files, quantize
 
 NAMES: dict[str, tuple[int, ...]] = {
     "embeddings.word_embeddings.weight": (30_522, 384),

@@ -9,9 +9,9 @@ from tests.local_model import MODELS, RERANKER_FOLDER, needs_reranker
 
 from cortex import settings
 from cortex.errors import Corrupt, Unavailable
-from cortex.retrieval.embed import choose
-from cortex.retrieval.embed.model_files import RERANKER
-from cortex.retrieval.embed.reranker import Reranker, limit_pair_tokens
+from cortex.memory.embed import choose
+from cortex.memory.embed.model_files import RERANKER
+from cortex.memory.embed.reranker import Reranker, limit_pair_tokens
 
 QUESTION = "When are invoices sent?"
 TEXTS = [

@@ -127,7 +127,7 @@ def test_nothing_warns_if_the_embedder_is_turned_off(environment: Environment) -
 )
 def test_advice_fits_the_system(environment: Environment, system: str, advice: str) -> None:
     program = (
-        f"import os, sys; from cortex.retrieval.embed import choose; {system}; print(choose.explain_missing_runtime())"
+        f"import os, sys; from cortex.memory.embed import choose; {system}; print(choose.explain_missing_runtime())"
     )
 
     assert advice in environment.run_python("-c", program)
@@ -158,4 +158,4 @@ def test_installing_onnxruntime_later_turns_on_semantic_search(environment: Envi
 
 @needs_package("usearch")
 def test_the_graph_index_needs_no_onnxruntime(environment: Environment) -> None:
-    environment.run_python("-c", "from cortex.retrieval.index import hnsw; hnsw._create_empty_index(384)")
+    environment.run_python("-c", "from cortex.memory.index import hnsw; hnsw._create_empty_index(384)")

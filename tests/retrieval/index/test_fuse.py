@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex.retrieval.index.fuse import WORDS_FIRST, ListName, ListPosition, Ranked, find_positions, fuse
+from cortex.memory.index.fuse import WORDS_FIRST, ListName, ListPosition, Ranked, find_positions, fuse
 
 NAMES: tuple[ListName, ...] = ("text", "text-window", "vector", "vector-window")
 

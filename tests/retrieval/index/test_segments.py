@@ -7,13 +7,13 @@ from typing import Any
 import numpy as np
 import pytest
 
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
 from cortex.base import limits
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import vector_index, vector_segments, vector_store
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import vector_index, vector_segments, vector_store
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
 from embedders import MemoryFactory, contents, embed, search_semantic
 from memory_harness import Memory
 from sampling import mark_cases

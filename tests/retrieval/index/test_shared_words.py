@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
+from cortex.memory.index import shared_words
 from cortex.requests import NewFact, StoreFacts
-from cortex.retrieval.index import shared_words
 from memory_harness import Memory
 
 WORDS = ["tea", "coffee", "milk", "sugar"]

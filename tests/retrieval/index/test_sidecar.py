@@ -14,16 +14,16 @@ from hypothesis import settings
 from test_vectors import SearchMachine
 
 from cortex import backup as maintenance
+from cortex.admin.database_file import Backup, Reindex
+from cortex.admin.doctor import Check, Diagnose
 from cortex.base import limits
 from cortex.base.progress import ignore_progress
 from cortex.db.connect import Tx
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFacts
-from cortex.ops.node.database_file import Backup, Reindex
-from cortex.ops.node.doctor import Check, Diagnose
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import hnsw, vector_index
-from cortex.retrieval.index.vector_index import VectorIndex
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import hnsw, vector_index
+from cortex.memory.index.vector_index import VectorIndex
+from cortex.memory.index.vector_store import PASSAGE
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, StoreFacts
 from embedders import contents, embed, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples
@@ -263,8 +263,8 @@ def test_a_process_that_only_stores_and_searches_imports_no_usearch(tmp_path: Pa
 def test_local_model_loads_after_building_a_graph(tmp_path: Path) -> None:
     script = (
         "import sys, cortex\n"
-        "from cortex.retrieval.embed.stub import WordEmbedder\n"
-        "from cortex.ops.facts.write import NewFact\n"
+        "from cortex.memory.embed.stub import WordEmbedder\n"
+        "from cortex.memory.ops.facts.write import NewFact\n"
         f"with cortex.open({str(tmp_path / 'm.db')!r}, embedder=WordEmbedder(64), vectors_sidecar_from=50) as memory:\n"
         "    memory.store_batch([NewFact(content=f'boat number {n}') for n in range(60)])\n"
         "    memory.embed()\n"
@@ -590,12 +590,12 @@ READS = """
 import asyncio, os, sys, urllib.request
 from pathlib import Path
 sys.path.insert(0, sys.argv[2])
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.stub import WordEmbedder
 from embedders import contents, search_semantic
 from memory_harness import Clock, Memory
 from cortex.db import migrate
-from cortex.ops.verification import schedule  # the other user may be unable to read Python's own modules
-from cortex.retrieval.index import vector_index
+from cortex.trust.ops.verification import schedule  # the other user may be unable to read Python's own modules
+from cortex.memory.index import vector_index
 
 known = migrate.load_migrations()  # read while this may be read
 migrate.load_migrations = lambda: known

@@ -2,8 +2,8 @@
 
 import pytest
 
+from cortex.memory.index import special_letters
 from cortex.requests import SearchFacts
-from cortex.retrieval.index import special_letters
 from embedders import contents, forget
 
 SPELLINGS = [

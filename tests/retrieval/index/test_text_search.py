@@ -7,14 +7,14 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from cortex.admin.database_file import Reindex
+from cortex.admin.doctor import Diagnose
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid, TooLarge
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search.search import Hit
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.node.doctor import Diagnose
-from cortex.ops.search.search import SearchFacts
 from memory_harness import Clock, Memory
 
 LONE = "\ud800"

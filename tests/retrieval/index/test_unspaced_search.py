@@ -6,11 +6,11 @@ import pytest
 
 from cortex.base import limits
 from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search.search import Hit
-from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from memory_harness import Memory
 
 CHINESE = ["发票每月三号寄出", "测试环境的服务器每周日重启", "数据库每天凌晨两点备份", "请假需要提前两天告诉组长"]

@@ -10,18 +10,18 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, initialize, multiple, rule
 
+from cortex.admin.database_file import Reindex
 from cortex.base import limits
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index.vector_index import VectorIndex
+from cortex.memory.index.vector_query import VectorFilter
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.model import Fact
-from cortex.ops.facts.projects import RenameProject
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.node.database_file import Reindex
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.projects import RenameProject
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.requests import EnablePrivate
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index.vector_index import VectorIndex
-from cortex.retrieval.index.vector_query import VectorFilter
-from cortex.retrieval.index.vector_store import PASSAGE
 from embedders import MemoryFactory, contents, cosine, embed, forget, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples

@@ -9,11 +9,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from cortex.bench.cluster.local_node import wait_for
-from cortex.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index import vector_store
-from cortex.retrieval.index.vector_store import count_sign_words
+from cortex.memory.embed.stub import WordEmbedder
+from cortex.memory.index import vector_store
+from cortex.memory.index.vector_store import count_sign_words
+from cortex.memory.ops.facts.write import ForgetFact, NewFact, RetractFact, ReviseFact, StoreFacts
+from cortex.memory.ops.search.search import SearchFacts
 from embedders import BlockingEmbedder, MemoryFactory, contents, embed, forget, search_semantic
 from memory_harness import Clock, Memory
 from sampling import examples

@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from tests.local_model import MODELS, needs_model, needs_multilingual
 
+from cortex.admin.database_file import ReadStatus
+from cortex.admin.doctor import Diagnose
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.node.database_file import ReadStatus
-from cortex.ops.node.doctor import Diagnose
+from cortex.memory.index import full_text
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
-from cortex.retrieval.index import full_text
 from memory_harness import Memory
 
 Rows = list[dict[str, str]]

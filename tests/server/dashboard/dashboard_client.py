@@ -5,9 +5,9 @@ from typing import Any
 
 import httpx2
 
-from cortex.ops.node.api_keys import CreateKey
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard.app import Dashboard
+from cortex.trust.ops.people.api_keys import CreateKey
 from memory_harness import Memory
 
 HOST = "http://localhost"

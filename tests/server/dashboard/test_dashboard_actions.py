@@ -11,11 +11,11 @@ from tests.votes.test_person_votes import lock_admin_key
 
 from cortex import requests as r
 from cortex.base import limits
+from cortex.memory.ops.facts.write import NewFact
 from cortex.memory.review import waiting
-from cortex.ops.facts.write import NewFact
 from cortex.server.dashboard.fact_actions import ACTIONS
 from cortex.server.dashboard.fact_list_page import FACTS_PER_PAGE
-from cortex.votes.keys import admin_key
+from cortex.trust.votes.keys import admin_key
 from memory_harness import Memory
 
 SECRET = "ghp_" + "a1B2c3D4e5" * 3 + "f6G7h8"

@@ -8,8 +8,8 @@ from test_dashboard_browser import BROWSER_MARKS, chromium, expect  # noqa: F401
 
 import cortex
 from cortex.base import times
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
 from suites import needs_package
 
 pytestmark = [needs_package("playwright"), *BROWSER_MARKS]

@@ -9,7 +9,7 @@ from cortex.base import metrics, times
 from cortex.server.dashboard.agent_pages import build_curve
 from cortex.server.dashboard.charts import TimeScale, build_line_path
 from cortex.server.dashboard.load_samples import LoadSampler
-from cortex.votes.reputation_history import Milestone
+from cortex.trust.votes.reputation_history import Milestone
 from memory_harness import Memory
 
 MOMENTS = st.datetimes(timezones=st.just(times.parse(times.LAST).tzinfo)).map(times.to_stored)

@@ -12,14 +12,14 @@ from test_dashboard_facts import list_all_pages, read_facets, sign_in_owner
 from test_dashboard_overview import read_panel
 
 from cortex import requests as r
+from cortex.admin import backup_status
 from cortex.base import times
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.gate import browsing
 from cortex.memory.model import GIT_META_KEY
-from cortex.ops.facts import summary
-from cortex.ops.node import backup_status
+from cortex.memory.ops.facts import summary
 from cortex.server.dashboard import fact_list_page, slow_query_cache
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
 from memory_harness import Memory
 
 MARKUP = "<img src=x onerror=alert(1)>"

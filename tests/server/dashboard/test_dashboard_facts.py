@@ -14,7 +14,7 @@ from cortex import requests as r
 from cortex.base import times
 from cortex.memory.gate import browsing
 from cortex.memory.model import TEAM_META_KEY
-from cortex.ops.transfer import download
+from cortex.memory.ops.export import download
 from cortex.server.dashboard import fact_list_page, menu
 from cortex.server.dashboard.link_login import LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler

@@ -10,9 +10,9 @@ import pytest
 from dashboard_client import Visitor, list_links
 
 from cortex import requests as r
-from cortex.ops.agents import agents
-from cortex.ops.ledger import browse
-from cortex.ops.users.requests import AddUserMessages
+from cortex.memory.ops.users.requests import AddUserMessages
+from cortex.trust.ops.agents import agents
+from cortex.trust.ops.ledger import browse
 from memory_harness import Memory
 
 VOTERS = ("first", "second", "third")

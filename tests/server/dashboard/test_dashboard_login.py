@@ -5,13 +5,13 @@ import re
 import pytest
 from dashboard_client import Visitor
 
+from cortex.admin.database_file import InitNode
 from cortex.base import limits
 from cortex.errors import RateLimited
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.node.database_file import InitNode
-from cortex.ops.votes.ballots import CastVote
 from cortex.server.dashboard import sessions as dashboard_sessions
 from cortex.server.dashboard.sessions import LoginAttempts, Sessions
+from cortex.trust.ops.people.api_keys import RevokeKey
+from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 
 PAGES = ("/", "/search", "/graph", "/code", "/agents", "/ledger", "/server", "/cluster", "/conflicts", "/keys")

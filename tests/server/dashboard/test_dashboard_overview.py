@@ -16,10 +16,10 @@ from tests.memory.replication.test_merged_memories import collide
 
 from cortex import requests as r
 from cortex.base import times
-from cortex.memory.activity.shown import has_complete_record
-from cortex.ops.review.files import ReviewFiles
-from cortex.ops.review.model import ListReview
+from cortex.memory.ops.review.files import ReviewFiles
+from cortex.memory.ops.review.model import ListReview
 from cortex.server.dashboard import slow_query_cache
+from cortex.sessions.activity.shown import has_complete_record
 from embedders import MemoryFactory
 from memory_harness import Memory
 

@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 from dashboard_client import Elements, Visitor
 
+from cortex.admin.database_file import InitNode
 from cortex.memory.model import StoredFact
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.write import ReviseFact
-from cortex.ops.ledger.ledger import MakeCheckpoint
-from cortex.ops.ledger.verify_external import VerifyExternal
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.node.database_file import InitNode
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import InitVoteLog
+from cortex.memory.ops.facts.write import ReviseFact
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint
+from cortex.trust.ops.ledger.verify_external import VerifyExternal
+from cortex.trust.ops.people.api_keys import CreateKey
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import InitVoteLog
 from memory_harness import Memory
 
 # Texts that would do something if any page took them for markup, an address, a style or a script.

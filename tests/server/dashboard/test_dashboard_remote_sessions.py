@@ -13,11 +13,11 @@ from tests.server.test_sent_record import call_hosted
 import cortex
 from cortex import requests as r
 from cortex.base import times
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
-from cortex.ops.activity import remote_sessions
 from cortex.server.dashboard import slow_query_cache
 from cortex.server.headers import HOOK
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.ops.activity import remote_sessions
 from memory_harness import Memory
 from nodes import run_server
 from web import Web

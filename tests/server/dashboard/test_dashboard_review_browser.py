@@ -8,7 +8,7 @@ import pytest
 from browser_harness import MARKUP, PHONE, Desk, check_layout, run_node, wait_for
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
-from cortex.memory.sessions import captured
+from cortex.sessions.kept import captured
 from suites import needs_package
 
 pytestmark = [needs_package("playwright"), *BROWSER_MARKS]

@@ -14,7 +14,7 @@ from cortex import requests as r
 from cortex.base.user_projects import make_user_project
 from cortex.memory.gate import browsing
 from cortex.memory.model import GIT_META_KEY
-from cortex.ops.users.requests import StoreUserFact
+from cortex.memory.ops.users.requests import StoreUserFact
 from cortex.server.dashboard import search_page, slow_query_cache
 from memory_harness import Memory
 

@@ -9,8 +9,8 @@ from browser_harness import MARKUP, PHONE, Desk, check_layout, list_axe_violatio
 from test_dashboard_browser import BROWSER_MARKS, RestNode, chromium, expect  # noqa: F401
 
 from cortex.base import times
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
 from suites import needs_package
 
 pytestmark = [needs_package("playwright"), *BROWSER_MARKS]

@@ -10,8 +10,8 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from test_dashboard_pages import HOSTILE, check_escaped
 
-from cortex.ops.erasure import commands
-from cortex.ops.users import requests
+from cortex.memory.ops.erasure import commands
+from cortex.memory.ops.users import requests
 from cortex.server.dashboard import user_page
 from cortex.server.observe import traces
 from cortex.server.observe.access_log import AccessLog

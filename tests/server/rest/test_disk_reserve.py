@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from cortex.admin import disk_reserve
 from cortex.memory.runtime import resource_guard
-from cortex.ops.node import disk_reserve
 from web import Web
 
 

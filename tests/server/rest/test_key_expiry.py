@@ -3,9 +3,9 @@
 import pytest
 
 from cortex.errors import Conflict, Invalid, Unauthenticated
-from cortex.ops.node.api_keys import hash_secret
 from cortex.requests import Diagnose, ListKeys
 from cortex.server.authentication import Authenticator
+from cortex.trust.ops.people.api_keys import hash_secret
 from memory_harness import Clock, Memory
 from web import Web
 

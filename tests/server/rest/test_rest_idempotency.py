@@ -201,8 +201,8 @@ def test_store_that_fails_after_its_commit_is_not_applied_again(
     web: Web, monkeypatch: pytest.MonkeyPatch, path: str, body: dict[str, Any], status: int
 ) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr("cortex.ops.facts.write.anchoring.describe_stored", refuse)
-        patch.setattr("cortex.ops.facts.write.attach_to_all", refuse)
+        patch.setattr("cortex.memory.ops.facts.write.anchoring.describe_stored", refuse)
+        patch.setattr("cortex.memory.ops.facts.write.attach_to_all", refuse)
         assert web.ask("POST", path, json=body, headers=ONCE).status_code == 503
     before = web.memory.sql().execute("SELECT count(*) FROM revision").fetchone()
 
@@ -216,7 +216,7 @@ def test_vote_that_fails_after_its_commit_is_not_cast_again(web: Web, monkeypatc
     path = f"/v1/facts/{web.memory.store('Invoices leave on the 5th').id}/votes"
     web.ask("POST", path, json={"vote": 1, "agent": "ana"})
     with monkeypatch.context() as patch:
-        patch.setattr("cortex.ops.votes.ballots._add_registration_notes", refuse)
+        patch.setattr("cortex.trust.ops.votes.ballots._add_registration_notes", refuse)
         assert web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE).status_code == 503
 
     again = web.ask("POST", path, json={"vote": 1, "agent": "ben"}, headers=ONCE)

@@ -14,15 +14,15 @@ import cortex
 from cortex.base import limits
 from cortex.base.system.files import locate_restore_plan
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.ops.node.api_key_cache import ApiKeyAccess
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.permissions import EVERYTHING
-from cortex.ops.search.search import SearchFacts
 from cortex.server import node_file
 from cortex.server.request_info import request_info
 from cortex.server.rest import response_cache
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import build_routes
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
 from memory_harness import Clock, Memory
 from nodes import Node, run_server
 

@@ -5,9 +5,9 @@ import logging
 import pytest
 
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.ops.node import api_key_cache
 from cortex.ops.permissions import SCOPES
 from cortex.server.rest.routes import HttpRoute, build_routes
+from cortex.trust.ops.people import api_key_cache
 from web import Web
 
 ROUTES = [route for route in build_routes(OPERATIONS) if route.path.startswith("/v1/")]

@@ -7,8 +7,8 @@ from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
 from cortex.memory.gate.tally_sql import select_tally
-from cortex.memory.sessions import session_turns
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.memory.index.vector_store import PASSAGE
+from cortex.sessions.kept import session_turns
 
 # The time at which revision `r` is superseded by the next fact with the same key.
 SUPERSEDED_AT = (

@@ -23,9 +23,9 @@ from cortex.bench.retrieval.collection import Collection, Question
 from cortex.bench.task import Task
 from cortex.client import api
 from cortex.errors import Unavailable
+from cortex.memory.embed import choose
+from cortex.memory.embed.embedder import Embedder
 from cortex.memory.messages.rules import ROLES
-from cortex.retrieval.embed import choose
-from cortex.retrieval.embed.embedder import Embedder
 
 _LOADER = "retrieval suite's loader"
 _AT_ONCE = "for_user, searched at once"

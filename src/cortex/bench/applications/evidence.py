@@ -11,9 +11,9 @@ from cortex.bench import figures
 from cortex.bench.figures import Figure
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.client.api import SyncCortex
+from cortex.memory.index.full_text import STOP_WORDS
 from cortex.memory.model import Fact
 from cortex.memory.recall import chat_tokens
-from cortex.retrieval.index.full_text import STOP_WORDS
 
 BUDGETS = (800, 2_000, 6_000)
 RECALL = "recall"

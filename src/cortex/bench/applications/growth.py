@@ -21,9 +21,9 @@ from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.retrieval.embed.embedder import Vectors
-from cortex.retrieval.embed.model_files import DIMENSION
-from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.memory.embed.embedder import Vectors
+from cortex.memory.embed.model_files import DIMENSION
+from cortex.memory.embed.stub import WordEmbedder
 
 # The rounds of each operation. Puts come last, because they add to the users' items.
 _ROUNDS = (("get", 21), ("filter", 21), ("search", 11), ("put", 5))

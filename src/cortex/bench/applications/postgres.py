@@ -20,7 +20,7 @@ from cortex.bench.process_tree import ServerLap
 from cortex.bench.task import Task
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
-from cortex.retrieval.embed.embedder import Embedder, Vectors, embed_texts
+from cortex.memory.embed.embedder import Embedder, Vectors, embed_texts
 
 # In this many rounds of adds, each user's image is renewed once.
 _ROUNDS = 8

@@ -19,8 +19,8 @@ from cortex.bench.process_tree import ServerLap
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
-from cortex.retrieval.embed.embedder import Embedder, embed_texts
-from cortex.retrieval.index.full_text import STOP_WORDS
+from cortex.memory.embed.embedder import Embedder, embed_texts
+from cortex.memory.index.full_text import STOP_WORDS
 
 FOR_USER = "for_user"
 CORTEX_STORE = "CortexStore"

@@ -27,7 +27,7 @@ from cortex.bench.task import Task
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.errors import Invalid, Unavailable
-from cortex.learning.model import UserLearnReport
+from cortex.sessions.learning.model import UserLearnReport
 
 _SAMPLE = 200
 _BUDGETS = (2_000, 6_000)

@@ -24,7 +24,7 @@ from cortex.db.database import Database
 from cortex.errors import CortexError
 from cortex.memory.background import index_merge
 from cortex.memory.erasure import erasure
-from cortex.ops.erasure import sweeper
+from cortex.memory.ops.erasure import sweeper
 
 # The calls in each round. Erasures come last, because they leave fewer users.
 _CALLS = (("search", 30), ("recall", 20), ("add", 40), ("forget", 5), ("erase", 1))

@@ -14,12 +14,12 @@ from cortex.db.connect import Tx
 from cortex.errors import Corrupt, CortexError, Invalid
 from cortex.ledger import checkpoint, encoding, merkle
 from cortex.ledger.node_key import NodeKey
-from cortex.votes import apply, events, policy
-from cortex.votes import log as logs
-from cortex.votes.events import AdminRotated, Event, Genesis, LogRestored, PolicySet, Signed
-from cortex.votes.log import Appended, Log
-from cortex.votes.verification import replay_copy
-from cortex.votes.vote_weights import UNIT
+from cortex.trust.votes import apply, events, policy
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import AdminRotated, Event, Genesis, LogRestored, PolicySet, Signed
+from cortex.trust.votes.log import Appended, Log
+from cortex.trust.votes.verification import replay_copy
+from cortex.trust.votes.vote_weights import UNIT
 
 # The attack levels, which say how much the attacker recomputes after an edit. EDIT recomputes nothing. REHASHED
 # recomputes everything that needs no key: weights, links, tree, batches, state and derived tables. The other levels

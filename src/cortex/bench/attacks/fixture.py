@@ -10,28 +10,28 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
+from cortex.admin.database_file import Backup
 from cortex.app import App
 from cortex.base import limits, times
 from cortex.bench import fixture
 from cortex.ledger import checkpoint, verified_state
 from cortex.ledger.verified_state import VerifiedState
-from cortex.ledger.witnesses import cosignature
-from cortex.ledger.witnesses.cosignature import WitnessSigner
-from cortex.ops.agents.admin_key import RotateAdmin
-from cortex.ops.agents.agents import AddAgent, ShowAgent
-from cortex.ops.agents.keys import AddAgentKey, RotateAgentKey
-from cortex.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.node.database_file import Backup
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.exports import ExportVotes
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
-from cortex.ops.votes.policies import SetPolicy
-from cortex.ops.votes.resolve import ResolveFact
-from cortex.ops.votes.vote_checker import NewVote
-from cortex.votes.keys import agent_keys
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.trust.ops.agents.admin_key import RotateAdmin
+from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
+from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
+from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.exports import ExportVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.log import InitVoteLog, MakeVoteCheckpoint, VerifyVotes
+from cortex.trust.ops.votes.policies import SetPolicy
+from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.vote_checker import NewVote
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.witnesses import cosignature
+from cortex.trust.witnesses.cosignature import WitnessSigner
 
 START = "2026-03-02T09:00:00.000000Z"
 # These agents hold their own keys. The server holds eve's.

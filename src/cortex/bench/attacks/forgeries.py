@@ -10,8 +10,8 @@ from nacl.signing import SigningKey
 
 from cortex.base import ids, times
 from cortex.bench.attacks.attacker import Attacker
-from cortex.votes import events, policy
-from cortex.votes.events import (
+from cortex.trust.votes import events, policy
+from cortex.trust.votes.events import (
     AdminRotated,
     AgentRegistered,
     Ballot,
@@ -23,8 +23,8 @@ from cortex.votes.events import (
     Signed,
     TrustSet,
 )
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.admin_key import AdminKeyFile
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.admin_key import AdminKeyFile
 
 STRANGER = SigningKey(hashlib.sha256(b"a stranger").digest())
 

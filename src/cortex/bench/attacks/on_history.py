@@ -11,10 +11,10 @@ from cortex.bench import fixture
 from cortex.bench.attacks import forgeries
 from cortex.bench.attacks.attack import Attack, AttackStep
 from cortex.bench.attacks.attacker import EDIT, LOG_KEY, REHASHED, WITNESS_KEYS, Attacker
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.log import InitVoteLog
-from cortex.votes.events import Signed
-from cortex.votes.keys import agent_keys
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.log import InitVoteLog
+from cortex.trust.votes.events import Signed
+from cortex.trust.votes.keys import agent_keys
 
 _TABLES = (
     "vote_log", "vote_ledger", "vote_tree", "vote_merkle_roots", "vote_agent", "vote_key", "vote_current", "vote_tally",

@@ -10,11 +10,11 @@ from cortex.bench import fixture
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.errors import CortexError
 from cortex.ledger import verified_state
-from cortex.ledger.witnesses import file_witness
-from cortex.ops.ledger.ledger import VerifyLedger
-from cortex.ops.votes.exports import ExportVotes
-from cortex.ops.votes.log import VerifyVotes
-from cortex.votes.keys import agent_keys
+from cortex.trust.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.votes.exports import ExportVotes
+from cortex.trust.ops.votes.log import VerifyVotes
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.witnesses import file_witness
 
 # The evidence (called a "memory") that a verifier has outside the database: none, the saved state of its last
 # verification, a checkpoint from a user or witness, or the agents' receipts.

@@ -8,9 +8,9 @@ from types import FrameType
 
 from cortex.bench import probe_process, steps
 from cortex.bench.task import Task
-from cortex.cluster.etcd.program import find_etcd
 from cortex.errors import Corrupt, Unavailable
 from cortex.settings import Settings
+from cortex.sync.etcd.program import find_etcd
 
 # Each of the three etcd processes reserves 128 MB for its log.
 CLUSTER_DEMO_BYTES = 512 << 20

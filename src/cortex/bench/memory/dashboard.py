@@ -17,17 +17,17 @@ from cortex.bench.memory import growth
 from cortex.bench.task import Task
 from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
-from cortex.memory.activity.events import FactRef, RecordedEvent
-from cortex.memory.activity.record import ActivityRecord
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.votes.ballots import CastVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.write import NewFact, RetractFact, ReviseFact, StoreFact, StoreFacts
 from cortex.server.dashboard.link_login import LinkLogin
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.routes import DashboardRoutes
+from cortex.sessions.activity.events import FactRef, RecordedEvent
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 _TYPES = ("knowledge", "knowledge", "decision", "error", "task")
 _TAGS = 200

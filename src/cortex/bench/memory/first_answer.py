@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 
 from cortex.bench import fixture
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.search.search import SearchFacts
 
 _QUESTION = "when do we deploy the server"
 

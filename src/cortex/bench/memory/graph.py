@@ -14,7 +14,7 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import Tx
 from cortex.memory.graph import tables
-from cortex.ops.facts.graph import FindPath, ListEntities, ShowGraph
+from cortex.memory.ops.facts.graph import FindPath, ListEntities, ShowGraph
 from cortex.ops.operation import Request
 
 # Half of all facts mention this entity.

@@ -12,8 +12,8 @@ from cortex.bench import corpus, figures, fixture
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import query_integer
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 PROCESSES = 8
 _FILE = "processes.db"

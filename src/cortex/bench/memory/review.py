@@ -15,11 +15,8 @@ from cortex.bench.task import Task
 from cortex.code.ops.stop import StopCodeWorker
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable
-from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
-from cortex.memory.updates.tables import BACKLOG, FRESH
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.write import NewFact, StoreFacts
-from cortex.ops.review.model import (
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.review.model import (
     REVIEW_ITEMS_MAX,
     REVIEW_PAGE_ITEMS,
     ActionName,
@@ -27,8 +24,11 @@ from cortex.ops.review.model import (
     ListReview,
     ReviewKind,
 )
-from cortex.ops.votes.ballots import CastVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.memory.review.rows import REVIEW_REVISIONS_MAX
+from cortex.memory.updates.tables import BACKLOG, FRESH
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes.ballots import CastVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 _DECISIONS_MAX = 3_000
 # Linking takes milliseconds per fact and starts with the newest. Link only enough facts for the first page.

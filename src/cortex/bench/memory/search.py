@@ -11,10 +11,10 @@ from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.ops.permissions import Permissions
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 SCOPES = ("one project", "all projects")
 

@@ -15,8 +15,8 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.mcp_client import run_server, send_request
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.ops.facts.write import StoreFact
+from cortex.hooks import error_log
+from cortex.memory.ops.facts.write import StoreFact
 
 _PASTED_LINES = 500
 _ANSWER_SECONDS = 20

@@ -18,7 +18,7 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.memory.changes.facts import SETTLED_TOGETHER
-from cortex.ops.facts.write import StoreFact, StoreFacts
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
 
 BATCH = 100
 AT_ONCE = 64

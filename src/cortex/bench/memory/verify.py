@@ -5,7 +5,7 @@ from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
-from cortex.ops.ledger.ledger import VerifyLedger
+from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 _MORE = 1_000
 _MILLION = 1_000_000

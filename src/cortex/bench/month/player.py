@@ -24,8 +24,8 @@ from cortex.bench.month.reviewer import SimulatedReviewer
 from cortex.bench.month.story import LAST_DAY, StoryStore, StoryTurn
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.retrieval.embed import choose
+from cortex.hooks import error_log
+from cortex.memory.embed import choose
 
 MONTH_EMBEDDING_SECONDS = 120
 

@@ -26,16 +26,15 @@ _INHERITED = ("PATH", "SYSTEMROOT", "COMSPEC", "LANG", "LC_", "LD_", "DYLD_", "P
 _PRELOADED_MODULES = (
     "cortex.cli.main",
     "cortex.cli.commands.mcp",
-    "cortex.retrieval.embed.local",
+    "cortex.memory.embed.local",
     "cortex.dispatch.catalog",
 )
 _PRELOADED_PACKAGES = (
-    "cortex.sessions.transcripts",
+    "cortex.hooks",
     "cortex.integrations",
     "cortex.mcp",
     "cortex.memory",
-    "cortex.ops.private",
-    "cortex.retrieval.index",
+    "cortex.sessions",
 )
 
 

@@ -16,8 +16,8 @@ from cortex.cli.review.session import DIGITS, ReviewSession
 from cortex.cli.terminal import Screen
 from cortex.errors import Unavailable
 from cortex.memory.model import Fact
+from cortex.memory.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
 from cortex.ops.operation import Request
-from cortex.ops.review.model import DecideReview, ListReview, ReviewItem, ReviewOutcome, ReviewQueue
 
 # The terminal size determines how many items are on a page, and so how many a bulk action affects.
 TERMINAL_COLUMNS = 100

@@ -23,7 +23,7 @@ from cortex.bench.probe_process import measure
 from cortex.bench.steps import Options, StepCounter, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
-from cortex.memory.sessions import kept_sessions
+from cortex.sessions.kept import kept_sessions
 
 BENCH_MONTH_SECONDS = 3_600
 BENCH_MONTH_BYTES = 64 << 20

@@ -25,7 +25,7 @@ from cortex.bench.node import http_load, node_files, node_process
 from cortex.bench.node.http_load import LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.task import Task
-from cortex.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
 
 FINDINGS_MAX = 100
 

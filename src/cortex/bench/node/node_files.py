@@ -15,9 +15,9 @@ from cortex.bench.votes.cast import list_fact_ids
 from cortex.db.connect import Tx, connect_reader, query_integer
 from cortex.errors import Unavailable
 from cortex.memory.background import backlog
+from cortex.memory.ops.search.embed import EmbedFacts
 from cortex.memory.updates.tables import BACKLOG, FRESH
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.search.embed import EmbedFacts
+from cortex.trust.ops.people.api_keys import CreateKey
 
 _COUNT_UNLINKED = f"SELECT count(DISTINCT revision_id) FROM link_queue WHERE task IN ({FRESH}, {BACKLOG})"
 

@@ -12,8 +12,8 @@ from cortex.bench.node import node_process
 from cortex.bench.task import Task
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Unavailable
-from cortex.ops.node.api_keys import CreateKey
-from cortex.ops.subscriptions.operations import Subscribe
+from cortex.sync.ops.subscriptions.operations import Subscribe
+from cortex.trust.ops.people.api_keys import CreateKey
 
 ROUNDS = 3
 TARGET_RATIO = 3

@@ -24,8 +24,8 @@ from cortex.bench.notes.processes import CortexShell
 from cortex.bench.notes.questions import NoteQuestion, check_questions, read_questions
 from cortex.bench.steps import Options
 from cortex.errors import Invalid, Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.retrieval.embed import choose
+from cortex.hooks import error_log
+from cortex.memory.embed import choose
 from cortex.settings.embedder_consent import lacks_hook_consent
 
 # A hook that ran out of time on a busy machine is repeated, not scored.

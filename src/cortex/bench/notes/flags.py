@@ -12,8 +12,8 @@ from cortex.bench.task import Task
 from cortex.errors import Invalid
 from cortex.git.git_layout import find_git_folders
 from cortex.git.program import Git
-from cortex.repository import checking, may_have_mentions, removals
-from cortex.repository.history import HistoryReader
+from cortex.trust.repository import checking, may_have_mentions, removals
+from cortex.trust.repository.history import HistoryReader
 
 
 def probe(task: Task) -> list[Figure]:

@@ -24,9 +24,9 @@ from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem
-from cortex.ops.search.embed import EmbedFacts
+from cortex.hooks import error_log
+from cortex.memory.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem
+from cortex.memory.ops.search.embed import EmbedFacts
 
 # The hook is asked about this many current notes, and as many replaced ones.
 HOOK_SAMPLE = 100

@@ -20,11 +20,11 @@ from cortex.bench.retrieval.collection import Collection, Document, Question, sp
 from cortex.bench.retrieval.scores import TOP_K, Answered
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
+from cortex.memory.ops.facts.write import NewFact, StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search.search import Mode
-from cortex.ops.facts.write import NewFact, StoreFacts
 from cortex.ops.operation import Instant
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts
 
 COLLECTION = "collection.json"
 _IDS = "ids.json"

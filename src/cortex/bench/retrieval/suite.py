@@ -27,8 +27,8 @@ from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores, Se
 from cortex.bench.steps import Options, StepCounter, make_temporary_folder
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
+from cortex.memory.embed import choose
 from cortex.memory.search.search import Mode
-from cortex.retrieval.embed import choose
 
 BENCH_RETRIEVAL_SECONDS = 6 * 3_600
 

@@ -24,8 +24,8 @@ from cortex.bench.sessions.timeline import HookCall, Timeline
 from cortex.bench.task import Task
 from cortex.db.connect import connect_reader
 from cortex.errors import Unavailable
-from cortex.integrations.hooks import error_log
-from cortex.retrieval.embed import choose
+from cortex.hooks import error_log
+from cortex.memory.embed import choose
 
 RESIDENT_START_SECONDS = 120
 

@@ -14,10 +14,10 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.memory import search, startup
 from cortex.bench.task import Task
 from cortex.errors import Unavailable
-from cortex.ops.facts.write import StoreFacts
-from cortex.ops.search.embed import EmbedFacts
-from cortex.ops.search.search import SearchFacts, SearchResult
-from cortex.retrieval.embed import choose
+from cortex.memory.embed import choose
+from cortex.memory.ops.facts.write import StoreFacts
+from cortex.memory.ops.search.embed import EmbedFacts
+from cortex.memory.ops.search.search import SearchFacts, SearchResult
 
 _BATCH = 100
 

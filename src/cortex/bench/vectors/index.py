@@ -26,15 +26,15 @@ from cortex.bench.figures import Figure, Target
 from cortex.bench.task import Task
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Unavailable
+from cortex.memory.embed import choose, model_files
+from cortex.memory.embed.embedder import Embedder, Vectors, embed_texts
+from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView
-from cortex.ops.search.embed import EmbedFacts
-from cortex.retrieval.embed import choose, model_files
-from cortex.retrieval.embed.embedder import Embedder, Vectors, embed_texts
-from cortex.retrieval.embed.stub import WordEmbedder
-from cortex.retrieval.index.vector_index import VectorIndex
-from cortex.retrieval.index.vector_query import VectorFilter
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.memory.index.vector_index import VectorIndex
+from cortex.memory.index.vector_query import VectorFilter
+from cortex.memory.index.vector_store import PASSAGE
+from cortex.memory.ops.search.embed import EmbedFacts
 
 DIMENSION = 384
 TOP_K = 10

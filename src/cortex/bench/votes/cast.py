@@ -14,8 +14,8 @@ from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import Tx, query_integer
-from cortex.ops.votes.ballots import CastVote, CastVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 VOTERS = 32
 _EXPECTED_OVERHEAD_MS = 0.3

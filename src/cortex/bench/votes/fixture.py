@@ -16,11 +16,11 @@ from cortex.bench.figures import Figure
 from cortex.bench.task import Task
 from cortex.db.connect import Tx
 from cortex.ledger.node_key import NodeKey
-from cortex.votes import apply, checkpoint_signing, events
-from cortex.votes import log as logs
-from cortex.votes.events import AgentRegistered, Ballot, Event, Genesis, Signed
-from cortex.votes.log import Log
-from cortex.votes.policy import WEIGHTED
+from cortex.trust.votes import apply, checkpoint_signing, events
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import AgentRegistered, Ballot, Event, Genesis, Signed
+from cortex.trust.votes.log import Log
+from cortex.trust.votes.policy import WEIGHTED
 
 AGENTS = 10
 _ORIGIN = "cortex/votes/0123456789abcdef/0123456789abcdef"

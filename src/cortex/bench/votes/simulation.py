@@ -14,11 +14,11 @@ from cortex.bench.votes import scenarios
 from cortex.bench.votes.scenarios import Scenario, Voting, World
 from cortex.db import migrate
 from cortex.db.connect import Tx
-from cortex.votes import apply as rules
-from cortex.votes import events, policy, verdicts, vote_weights
-from cortex.votes import log as logs
-from cortex.votes.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
-from cortex.votes.log import Log
+from cortex.trust.votes import apply as rules
+from cortex.trust.votes import events, policy, verdicts, vote_weights
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
+from cortex.trust.votes.log import Log
 
 _SNAPSHOTS = 48
 _BEGIN = datetime(2026, 1, 1, tzinfo=UTC)

@@ -19,10 +19,10 @@ from cortex.ledger import merkle
 from cortex.ledger.findings import Findings
 from cortex.ledger.node_key import NodeKey
 from cortex.ledger.verified_state import VerifiedVotesLog
-from cortex.ops.verification.votes_log import TABLES
-from cortex.votes import log as logs
-from cortex.votes.verification import entries, key_validity, replay, replay_copy, signatures
-from cortex.votes.verification.key_validity import KeyHistory
+from cortex.trust.ops.verification.votes_log import TABLES
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.verification import entries, key_validity, replay, replay_copy, signatures
+from cortex.trust.votes.verification.key_validity import KeyHistory
 
 _MORE = 1_000
 _MILLION = 1_000_000

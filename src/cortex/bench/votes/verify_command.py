@@ -19,10 +19,10 @@ from cortex.bench.task import Task
 from cortex.bench.votes.cast import list_fact_ids
 from cortex.bench.votes.fixture import AGENTS
 from cortex.errors import Unavailable
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.verification.votes_log import VoteVerification
-from cortex.ops.votes.ballots import CastVotes
-from cortex.ops.votes.vote_checker import NewVote
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.verification.votes_log import VoteVerification
+from cortex.trust.ops.votes.ballots import CastVotes
+from cortex.trust.ops.votes.vote_checker import NewVote
 
 _VOTES = 10_000
 _VOTES_QUICK = 70

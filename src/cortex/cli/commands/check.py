@@ -12,9 +12,6 @@ from msgspec import structs
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
-from cortex.checking import runs
-from cortex.checking.checkup import Checkup, open_checkup
-from cortex.checking.model import CheckReport
 from cortex.cli import exit_codes, sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.learn import print_problems, read_reply
@@ -24,10 +21,13 @@ from cortex.cli.output.session_errors import render_session_errors
 from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
 from cortex.errors import CortexError, Invalid
-from cortex.learning.model import ConfiguredModel
-from cortex.learning.models.choosing import choose_model
-from cortex.learning.planning import DEFAULT_DAYS
+from cortex.sessions.learning.model import ConfiguredModel
+from cortex.sessions.learning.models.choosing import choose_model
+from cortex.sessions.learning.planning import DEFAULT_DAYS
 from cortex.settings import Settings
+from cortex.trust.checking import runs
+from cortex.trust.checking.checkup import Checkup, open_checkup
+from cortex.trust.checking.model import CheckReport
 
 
 @dataclass(frozen=True, kw_only=True)

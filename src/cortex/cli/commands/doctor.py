@@ -10,6 +10,8 @@ from pathlib import Path
 import click
 from msgspec import structs
 
+from cortex.admin.doctor import Check, Diagnose, Diagnosis, check_runtime
+from cortex.admin.forgotten_copies import diagnose_copies
 from cortex.base import resident, times
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
@@ -23,23 +25,20 @@ from cortex.client.server_checks import check_server
 from cortex.dispatch.missing_private import describe_loss
 from cortex.documents.following.listing import diagnose_followed
 from cortex.errors import CortexError
+from cortex.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.integrations import clients, config_paths, find_installed, launcher, self_test
 from cortex.integrations.find_installed import Found, InstalledEntry, TestableCommand
-from cortex.integrations.hooks import activity, error_log, recall_from_file, save_queue
 from cortex.integrations.installation import MERGE_DRIVER, read_installed_state
-from cortex.learning.transcripts.finding import TranscriptSearch
-from cortex.memory.activity.enabled_plugins import list_enabled_plugins
-from cortex.memory.learned.status import read_daily_learning
+from cortex.memory.embed import choose
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.private.enable import SHARED_NOTE
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import recent_sessions
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.node.doctor import Check, Diagnose, Diagnosis, check_runtime
-from cortex.ops.node.forgotten_copies import diagnose_copies
 from cortex.ops.operation import Cli, Operation
-from cortex.ops.private.enable import SHARED_NOTE
-from cortex.ops.sync.repair_clock import RepairClock
-from cortex.retrieval.embed import choose
+from cortex.sessions.activity.enabled_plugins import list_enabled_plugins
+from cortex.sessions.kept import recent_sessions
+from cortex.sessions.learned.status import read_daily_learning
+from cortex.sessions.learning.transcripts.finding import TranscriptSearch
 from cortex.sessions.transcripts import endings
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.sessions.transcripts.files import UNRECOGNIZED
@@ -47,6 +46,7 @@ from cortex.settings import Settings, get_default_project, off_switch, project_d
 from cortex.settings.connections import apply_connection, list_connections
 from cortex.settings.embedder_consent import CONSENT_KEY, lacks_hook_consent
 from cortex.settings.settings import PAUSE_FILE
+from cortex.sync.ops.hub.repair_clock import RepairClock
 
 _NAMED_TRANSCRIPTS = 5
 _CLIENT_CHECKS_HELP = (
@@ -240,7 +240,7 @@ def _check_hook_embedder(settings: Settings) -> list[Check]:
         return [Check(name=name, ok=True, found=found, hint=hint, warning=True)]
     if settings.url is not None:
         return []
-    from cortex.integrations.hooks import recall_by_endpoint  # most memories use the local model
+    from cortex.hooks import recall_by_endpoint  # most memories use the local model
 
     try:
         recall_by_endpoint.embed_prompt(settings, "a test prompt", time.monotonic())

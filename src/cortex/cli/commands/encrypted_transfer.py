@@ -16,7 +16,7 @@ from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project, print_result
 from cortex.documents.imports.import_request import ImportFiles
 from cortex.errors import Invalid
-from cortex.ops.transfer.export import ExportFacts
+from cortex.memory.ops.export.export import ExportFacts
 
 
 def export_encrypted(request: ExportFacts, options: Globals, passphrase_file: BinaryIO | None) -> int:

@@ -14,7 +14,7 @@ from cortex.dispatch.invoke import decode
 from cortex.errors import Invalid
 
 if TYPE_CHECKING:
-    from cortex.ops.transfer.export import ExportFacts
+    from cortex.memory.ops.export.export import ExportFacts
 
 # A file with one of these extensions would not open in the program that its name suggests.
 _OTHER_FORMATS = ("xlsx", "xls", "ods", "tsv", "parquet", "pdf", "docx", "html", "xml", "yaml", "yml",

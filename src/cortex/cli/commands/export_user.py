@@ -10,9 +10,9 @@ from cortex.cli.load_settings import load
 from cortex.cli.run import USER_ID_HINT, call_operation, print_result
 from cortex.documents.formats.records.exported_facts import CSV_HEADER
 from cortex.errors import Invalid, NotFound
-from cortex.ops.transfer import export
-from cortex.ops.transfer.export import ExportFacts, ExportReport
-from cortex.ops.users.operations import export_all
+from cortex.memory.ops.export import export
+from cortex.memory.ops.export.export import ExportFacts, ExportReport
+from cortex.memory.ops.users.operations import export_all
 
 
 def export_user(request: ExportFacts, options: Globals) -> int:

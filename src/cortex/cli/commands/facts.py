@@ -26,7 +26,7 @@ from cortex.errors import Invalid, NotFound
 from cortex.memory.model import KNOWN_TYPES
 
 if TYPE_CHECKING:
-    from cortex.ops.facts.read import ListFacts
+    from cortex.memory.ops.facts.read import ListFacts
 
 # A type that is at least this similar to a built-in one is probably a typo.
 _TYPO_SIMILARITY_MIN = 0.75
@@ -202,7 +202,7 @@ def _refuse_text_as_project(project: str, content: str) -> None:
     if not is_sentence or len(content.split()) != 1 or content == "-":
         return
     invocation.require_own_process()
-    from cortex.ops.facts.projects import ListProjects  # an ordinary store does not need it
+    from cortex.memory.ops.facts.projects import ListProjects  # an ordinary store does not need it
 
     settings = load(read_globals(click.get_current_context())).settings
     if not is_database_missing(settings):
@@ -217,7 +217,7 @@ def _refuse_text_as_project(project: str, content: str) -> None:
 
 
 def _find_by_prefix(name: str, options: Globals) -> str | None:
-    from cortex.ops.facts.read import ShowFact  # a store does not need it
+    from cortex.memory.ops.facts.read import ShowFact  # a store does not need it
 
     with suppress(NotFound, Invalid):  # the name may not be an id at all
         return call_operation(load(options).settings, ShowFact(id=name, by_prefix=True)).id

@@ -22,12 +22,12 @@ from cortex.cli.usage import unmark_dash_values
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import decode
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
-from cortex.ops.facts.read import FactView, ShowFact
-from cortex.ops.facts.retract_many import RetractFacts
-from cortex.ops.facts.selection import FactSelector
+from cortex.memory.ops.erasure.requests import ForgetFacts, ForgottenFacts
+from cortex.memory.ops.facts.read import FactView, ShowFact
+from cortex.memory.ops.facts.retract_many import RetractFacts
+from cortex.memory.ops.facts.selection import FactSelector
 from cortex.ops.operation import Operation
+from cortex.sessions.kept import kept_sessions, turns
 from cortex.settings import Settings
 
 SHOWN_TEXT_CHARS = 2_000
@@ -172,7 +172,7 @@ class RetractCommand(RemoveCommand):
         ctx = click.get_current_context()
         if not ctx.params.pop("undo"):
             return super()._run(**options)
-        from cortex.ops.facts.copying import unretract  # a retraction does not need it
+        from cortex.memory.ops.facts.copying import unretract  # a retraction does not need it
 
         del ctx.params["yes"]
         if len(ctx.params[str(self.params[0].name)]) != 1 or read_explicit_options(ctx).keys() & _SELECTORS:

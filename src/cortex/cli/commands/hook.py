@@ -5,8 +5,8 @@ from typing import NoReturn
 import click
 
 from cortex.cli.click_classes import CommandLine, read_globals
+from cortex.hooks import command
 from cortex.integrations.hook_options import CODE
-from cortex.integrations.hooks import command
 
 
 @click.command(cls=CommandLine, remote=True)

@@ -40,8 +40,8 @@ from cortex.errors import CortexError, Forbidden, Invalid
 from cortex.integrations import past_sessions
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import LOCATION_BUSY_MS
-from cortex.memory.sessions import turns
 from cortex.ops.consistency import suspend_following
+from cortex.sessions.kept import turns
 from cortex.settings import Settings, known_folders, project_detection
 from cortex.settings.document_naming import NamingContext, escape_name, list_places, name_document
 

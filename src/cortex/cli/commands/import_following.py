@@ -146,7 +146,7 @@ class DiscoveredSources:
             if (source.project, Path(source.path).resolve()) not in folders:
                 continue
             from cortex.documents.notes import MemoryFolder  # few memories have such a folder
-            from cortex.integrations.hooks import save_private, save_queue
+            from cortex.hooks import save_private, save_queue
 
             folder = MemoryFolder(source.actor, source.path)
             queued = save_queue.QueuedFolders(folders=[folder], root=str(source.options["root"]), flags={})

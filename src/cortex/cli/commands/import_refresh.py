@@ -20,14 +20,14 @@ from cortex.documents.following.import_counts import ReadFollowed
 from cortex.documents.following.publication import choose_remote
 from cortex.documents.following.refresh import refresh_sources
 from cortex.documents.imports.memory_access import MemoryAccess
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.team import clone
 from cortex.documents.team.model import ReadTeamMemory
 from cortex.documents.team.refresh import update_from_clone
 from cortex.documents.watchlist import check, checkouts, sources
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.errors import Forbidden, Invalid, NotFound
-from cortex.integrations.hooks import team_offer
-from cortex.memory.facts.team import TEAM_FOLDER
+from cortex.hooks import team_offer
 from cortex.memory.projects.project_aliases import load_server_aliases, resolve_alias
 from cortex.settings import Settings
 from cortex.settings.connections import bind_settings

@@ -48,18 +48,18 @@ from cortex.integrations.clients import ClientProgram, Files
 from cortex.integrations.find_clients import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
-from cortex.memory.activity import keeping
-from cortex.memory.activity.client_names import identify_client
-from cortex.memory.activity.enabled_plugins import REMOVAL_COMMANDS, list_enabled_plugins
-from cortex.memory.activity.installed import list_installed
-from cortex.memory.activity.record import ActivityRecord
+from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import recent_sessions
-from cortex.ops.agents import persons
-from cortex.ops.agents.agents import AddAgent
-from cortex.ops.facts.projects import ListProjects
-from cortex.ops.votes import ballots, client_agents
+from cortex.sessions.activity import keeping
+from cortex.sessions.activity.client_names import identify_client
+from cortex.sessions.activity.enabled_plugins import REMOVAL_COMMANDS, list_enabled_plugins
+from cortex.sessions.activity.installed import list_installed
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.kept import recent_sessions
 from cortex.settings import Loaded, Settings, project_detection, state_files, unkept
+from cortex.trust.ops.agents import persons
+from cortex.trust.ops.agents.agents import AddAgent
+from cortex.trust.ops.votes import ballots, client_agents
 
 _CLIENTS = click.Choice(list(clients.BY_NAME))
 _SCOPES = click.Choice(["user", "project"])

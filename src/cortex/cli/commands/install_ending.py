@@ -10,7 +10,7 @@ from cortex.cli.commands.install_parts import PARTS
 from cortex.cli.commands.install_plan import Plan
 from cortex.cli.commands.install_results import InstallResult, InstallResults, wrap_text
 from cortex.cli.run import print_result
-from cortex.retrieval.embed import choose
+from cortex.memory.embed import choose
 
 
 def finish_install(

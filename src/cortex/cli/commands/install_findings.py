@@ -18,12 +18,12 @@ from cortex.cli.run import call_operation
 from cortex.db.connect import connect_reader
 from cortex.documents.formats import discovery
 from cortex.errors import CortexError
+from cortex.hooks import events
 from cortex.integrations import past_sessions
-from cortex.integrations.hooks import events
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import turns
 from cortex.ops.consistency import suspend_following
-from cortex.ops.facts.read import ListFacts
+from cortex.sessions.kept import turns
 from cortex.settings import Settings, known_folders, off_switch
 
 # The example query is chosen among this many facts or prompts, and has a number of words in this range.

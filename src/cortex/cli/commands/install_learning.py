@@ -11,8 +11,8 @@ from cortex.cli.commands import install_parts
 from cortex.cli.commands.install_plan import Plan, can_keep_conversations
 from cortex.cli.commands.install_results import wrap_text
 from cortex.errors import Invalid
-from cortex.memory.learned import daily
 from cortex.memory.projects.project_location import locate_project
+from cortex.sessions.learned import daily
 from cortex.settings import Settings
 
 _PART = "learning"
@@ -41,8 +41,8 @@ def offer_learning(settings: Settings, plans: list[Plan], project: str) -> int |
 def _learn(settings: Settings, plans: list[Plan]) -> int | None:
     # Imported late, because they are slow to import and most users decline at first.
     from cortex.cli.commands.learn import Declined, LearnOptions, enable_background_runs, run_once
-    from cortex.learning import consent
-    from cortex.learning.transcripts.digests import CLIENTS
+    from cortex.sessions.learning import consent
+    from cortex.sessions.learning.transcripts.digests import CLIENTS
 
     names = [plan.host.name for plan in plans if plan.host.name in CLIENTS]
     try:

@@ -9,9 +9,9 @@ from cortex.base.urls import is_loopback_url
 from cortex.cli.commands.install_plan import Plan, can_allow_tools, can_keep_conversations, keeps_outcomes_private
 from cortex.errors import Unavailable
 from cortex.integrations import file_backup
-from cortex.memory.activity.installed import INSTALL_RECORDS_FOLDER
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import turns
+from cortex.sessions.activity.installed import INSTALL_RECORDS_FOLDER
+from cortex.sessions.kept import turns
 from cortex.settings import Settings
 from cortex.settings.connections import bind_settings
 

@@ -9,6 +9,7 @@ from cortex import settings
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli.commands.install_results import PlanItem
 from cortex.errors import CortexError, Invalid
+from cortex.hooks import events, sessions
 from cortex.integrations import (
     clients,
     config_paths,
@@ -22,16 +23,15 @@ from cortex.integrations import (
 )
 from cortex.integrations.clients import Approvals, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope
-from cortex.integrations.hooks import events, sessions
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_access import ToolAccess
 from cortex.integrations.tool_permissions import Grant
-from cortex.memory.activity import keeping
-from cortex.memory.activity.record import ActivityRecord
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
-from cortex.memory.sessions import turns
+from cortex.sessions.activity import keeping
+from cortex.sessions.activity.record import ActivityRecord
+from cortex.sessions.kept import turns
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.settings import Settings, known_folders
 from cortex.settings.connections import Connection, list_connections

@@ -20,12 +20,12 @@ from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
 from cortex.documents.formats.decoding import UTF8, find_encoding, find_unicode_codec
 from cortex.errors import Invalid, TooLarge
-from cortex.learning import consent, planning, printing, runs, undoing
-from cortex.learning.model import ConfiguredModel, LearnReport
-from cortex.learning.transcripts.digests import CLIENTS
-from cortex.memory.learned import daily
-from cortex.memory.learned.status import DailyLearning, read_daily_learning
 from cortex.memory.projects.project_location import locate_project
+from cortex.sessions.learned import daily
+from cortex.sessions.learned.status import DailyLearning, read_daily_learning
+from cortex.sessions.learning import consent, planning, printing, runs, undoing
+from cortex.sessions.learning.model import ConfiguredModel, LearnReport
+from cortex.sessions.learning.transcripts.digests import CLIENTS
 from cortex.settings import Settings
 
 REPLY_FILE_BYTES_MAX = 1 << 20

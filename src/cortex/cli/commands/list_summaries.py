@@ -14,8 +14,8 @@ from cortex.cli.output.facts import format_fact_line, summarize_fact
 from cortex.cli.run import call_operation, is_new_memory, print_result
 from cortex.errors import TooLarge, Unavailable
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.versions.replacements import read_link
-from cortex.ops.facts.read import ListFacts
 
 SUMMARY_PAGES_MAX = 200
 _LABELS: dict[str, Callable[[Fact], list[str]]] = {

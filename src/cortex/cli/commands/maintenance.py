@@ -93,7 +93,7 @@ def restore(
         if only or workspace or restore_forgotten:
             raise Invalid(f"no such backup: {source}", f"to bring back a fact, run `cortex retract {source} --undo`")
         from cortex.cli.run import run_operation
-        from cortex.ops.facts.copying import unretract
+        from cortex.memory.ops.facts.copying import unretract
 
         return run_operation(unretract, {"id": source}, options)
     # A server's client can restore only its private facts, and only an existing backup can have those.
@@ -142,7 +142,7 @@ def _ask_for_leavers(holders: list[AccessHolder]) -> list[AccessHolder]:
 def _remove_leaver(leaver: AccessHolder, options: Globals) -> int:
     """Run `people remove --completely`, and return its exit code. A failure must not leave the other leavers in."""
     from cortex.cli.run import run_operation  # help does not need them
-    from cortex.ops.node.people import remove_person
+    from cortex.trust.ops.people.people import remove_person
 
     try:
         return run_operation(remove_person, {"person": leaver.id, "completely": True}, options)

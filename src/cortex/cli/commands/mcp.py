@@ -69,7 +69,7 @@ def start(
         return run(settings)
 
     from cortex.cli import node, terminal
-    from cortex.retrieval.embed.choose import share_resident_model
+    from cortex.memory.embed.choose import share_resident_model
 
     share_resident_model()
     scheme, path = _ENDPOINTS[transport]

@@ -34,18 +34,18 @@ from cortex.cli.run import print_result
 from cortex.client.opening import open_routed_app
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
+from cortex.memory.embed import choose
 from cortex.memory.model import Fact, StoredFact
+from cortex.memory.ops.facts.read import ListFacts, ShowFact
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.search.model import PullModel
+from cortex.memory.ops.search.recall import Recall
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.search.search import Hit
 from cortex.ops.context import Context
-from cortex.ops.facts.read import ListFacts, ShowFact
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
-from cortex.ops.search.model import PullModel
-from cortex.ops.search.recall import Recall
-from cortex.ops.search.search import SearchFacts
 from cortex.parts import RUN_DEMO
-from cortex.retrieval.embed import choose
 from cortex.settings import Settings
+from cortex.trust.ops.ledger.ledger import MakeCheckpoint, ProveFact, VerifyLedger
 
 MODEL_QUICKSTART_SECONDS = 60
 

@@ -5,8 +5,8 @@ from collections.abc import MutableMapping, Sequence
 
 from cortex.base import times
 from cortex.base.system import invocation
-from cortex.integrations.hooks import events, recall, save_turns
-from cortex.integrations.hooks.save_queue import QueuedConversation
+from cortex.hooks import events, recall, save_turns
+from cortex.hooks.save_queue import QueuedConversation
 from cortex.settings import Settings
 
 _CHAT_SESSION = "quickstart-chat"

@@ -13,10 +13,10 @@ from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
 from cortex.errors import Conflict, Invalid
-from cortex.ops.review.model import DecideReview
+from cortex.memory.ops.review.model import DecideReview
 
 if TYPE_CHECKING:
-    from cortex.ops.review.model import ListReview, ReviewOutcome
+    from cortex.memory.ops.review.model import ListReview, ReviewOutcome
     from cortex.settings import Settings
 
 _KINDS = "disputed, update, stale, changed, unconfirmed, duplicates, junk, new or unshared"
@@ -60,7 +60,7 @@ def review(
     # Imported here, so that the help starts fast.
     from cortex.cli.run import call_operation, follow_project, print_result, require_memory
     from cortex.dispatch.invoke import decode
-    from cortex.ops.review import deciding, listing, undoing
+    from cortex.memory.ops.review import deciding, listing, undoing
 
     options = read_globals(ctx)
     selection = {name: value for name, value in rest.items() if value is not False and value not in (None, ())}
@@ -137,9 +137,9 @@ def _decide_kinds(settings: Settings, request: ListReview, action: str, *, yes: 
 
     from cortex.cli.run import call_operation
     from cortex.dispatch.invoke import decode
-    from cortex.ops.review import deciding
-    from cortex.ops.review.actions import ACTIONS
-    from cortex.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem, describe_left_items, join_outcomes
+    from cortex.memory.ops.review import deciding
+    from cortex.memory.ops.review.actions import ACTIONS
+    from cortex.memory.ops.review.model import REVIEW_ITEMS_MAX, ReviewItem, describe_left_items, join_outcomes
 
     for kind in request.kinds:
         if action not in (names := [one.name for one in ACTIONS[kind] if not one.needs_text]):

@@ -19,10 +19,10 @@ from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.stored import read_records, strip_records
 from cortex.memory.model import Fact, StoredFact, get_fact_fields
+from cortex.memory.ops.facts.read import FactHistory, ReadHistory, ShowFact
+from cortex.memory.ops.facts.replacing import describe_undo
+from cortex.memory.ops.facts.write import ReviseFact
 from cortex.memory.versions.replacements import strip_links
-from cortex.ops.facts.read import FactHistory, ReadHistory, ShowFact
-from cortex.ops.facts.replacing import describe_undo
-from cortex.ops.facts.write import ReviseFact
 from cortex.settings import Settings
 
 # The fields of a request that change nothing by themselves.
@@ -87,7 +87,7 @@ class ReviseCommand(OperationCommand):
         fact = _read_latest(settings, str(data["id"]))
         request = {"if_revision": fact.revision, **data, "id": fact.id}
         if fact.retired_at is not None and number is None:
-            from cortex.ops.facts.copying import unretract  # an ordinary revision does not need it
+            from cortex.memory.ops.facts.copying import unretract  # an ordinary revision does not need it
 
             return run_operation(unretract, {"id": fact.id, "if_revision": request["if_revision"]}, options)
         name = shorten_id(fact.id)
@@ -133,7 +133,7 @@ class ReviseCommand(OperationCommand):
 
     def _move(self, data: dict[str, object], project: str, options: Globals, *, erase_source: bool) -> int:
         """Move the fact before any other change, so that the old project never gets the new text."""
-        from cortex.ops.erasure import moving  # an ordinary revision does not need it
+        from cortex.memory.ops.erasure import moving  # an ordinary revision does not need it
 
         has_changes = bool(data.keys() - _CONDITIONS)
         settings = load(options).settings

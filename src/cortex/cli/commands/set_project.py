@@ -11,7 +11,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.dispatch.invoke import decode
-from cortex.ops.facts.project_policy import SetProject
+from cortex.trust.ops.admission.project_policy import SetProject
 
 
 class SetProjectCommand(OperationCommand):

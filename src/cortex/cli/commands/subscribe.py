@@ -12,7 +12,7 @@ from cortex.cli.load_settings import load
 from cortex.cli.operation_command import OperationCommand
 from cortex.cli.run import call_operation, print_result
 from cortex.dispatch.invoke import decode
-from cortex.ops.subscriptions.operations import Subscribe, Unsubscribe
+from cortex.sync.ops.subscriptions.operations import Subscribe, Unsubscribe
 
 
 class SubscribeCommand(OperationCommand):

@@ -9,8 +9,8 @@ from cortex.base.quoting import abridge
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, count_cells, join_lines, one_line, wrap
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.activity.labels import describe_event, describe_state
-from cortex.ops.activity.model import (
+from cortex.sessions.ops.activity.labels import describe_event, describe_state
+from cortex.sessions.ops.activity.model import (
     ROWS_MAX,
     Activity,
     ActivityEvent,

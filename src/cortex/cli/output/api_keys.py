@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
+from cortex.trust.ops.people.api_keys import ApiKey, ApiKeys, NewApiKey
 
 
 def render_new_key(key: NewApiKey, screen: Screen) -> Iterator[str]:

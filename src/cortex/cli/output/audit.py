@@ -11,7 +11,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli.terminal import Screen, one_line
 from cortex.documents.formats import document_names
-from cortex.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, build_edit_command
+from cortex.memory.ops.facts.audit import AuditedProject, AuditReport, AuditSuggestion, build_edit_command
 from cortex.settings import document_naming
 
 

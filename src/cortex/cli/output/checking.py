@@ -7,11 +7,11 @@ from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.quoting import quote
-from cortex.checking.checkup import Checkup
-from cortex.checking.model import CheckReport, Contradiction, GoneName
 from cortex.cli.terminal import Screen, one_line, wrap
-from cortex.learning.model import ConfiguredModel
 from cortex.memory.recall import ranks
+from cortex.sessions.learning.model import ConfiguredModel
+from cortex.trust.checking.checkup import Checkup
+from cortex.trust.checking.model import CheckReport, Contradiction, GoneName
 
 # `--json` has all of them.
 _GONE_SHOWN = 10

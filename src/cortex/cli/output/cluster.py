@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.node_state.cluster import ClusterNode, ClusterNodes, ClusterStatus, JoinToken, MembershipChange
+from cortex.sync.state.cluster import ClusterNode, ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 
 _HEADINGS = ("node", "role", "region", "vote lag", "fact lag", "version", "url")
 

@@ -7,9 +7,9 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.anchors.stored import summarize_records
-from cortex.ops.cluster.check import ClusterCheck, PeerCheck
-from cortex.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
-from cortex.ops.cluster.rejoin import Rejoined
+from cortex.sync.ops.cluster.check import ClusterCheck, PeerCheck
+from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
+from cortex.sync.ops.cluster.rejoin import Rejoined
 
 
 def render_conflicts(page: ConflictList, screen: Screen) -> Iterator[str]:

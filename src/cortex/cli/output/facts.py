@@ -25,12 +25,11 @@ from cortex.cli.terminal import (
     printable,
     wrap,
 )
+from cortex.documents.stored import team
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors.lines import format_anchors, summarize_anchors
 from cortex.memory.anchors.stored import strip_records
-from cortex.memory.facts import team
 from cortex.memory.gate.labels import list_doubts, omit_state
-from cortex.memory.learned.records import QUOTE_KEY, Quote
 from cortex.memory.model import (
     LATER_LABEL,
     NAMED_FIELDS,
@@ -45,27 +44,28 @@ from cortex.memory.model import (
     describe_key_change,
     is_resolved_false,
 )
+from cortex.memory.ops.facts.replacing import describe_undo
 from cortex.memory.recall import ranks
 from cortex.memory.recall.fact_lines import format_age
-from cortex.memory.sessions.captured import is_candidate
-from cortex.memory.sessions.kept_sessions import is_saved_session
-from cortex.memory.sessions.opened import EXPIRED_ORDERS
-from cortex.memory.sessions.session_turns import omit_turn_ids
 from cortex.memory.versions.replacements import read_link, strip_links
-from cortex.ops.facts.replacing import describe_undo
+from cortex.sessions.kept.captured import is_candidate
+from cortex.sessions.kept.kept_sessions import is_saved_session
+from cortex.sessions.kept.opened import EXPIRED_ORDERS
+from cortex.sessions.kept.session_turns import omit_turn_ids
+from cortex.sessions.learned.records import QUOTE_KEY, Quote
 
 if TYPE_CHECKING:  # a command imports only the operation that it runs
-    from cortex.memory.admission.policy import AdmissionRule
+    from cortex.memory.ops.export.export import ExportReport
+    from cortex.memory.ops.facts.authors import FactChange
+    from cortex.memory.ops.facts.pin import PinResult
+    from cortex.memory.ops.facts.projects import Projects, ProjectSummary, RenamedProject
+    from cortex.memory.ops.facts.read import FactHistory, FactPage, FactView
+    from cortex.memory.ops.facts.write import StoredFacts
+    from cortex.memory.ops.search.search import SearchResult
     from cortex.memory.recall.briefings import Briefing
     from cortex.memory.search.search import Hit
     from cortex.memory.state_records import IncludeRule
-    from cortex.ops.facts.authors import FactChange
-    from cortex.ops.facts.pin import PinResult
-    from cortex.ops.facts.projects import Projects, ProjectSummary, RenamedProject
-    from cortex.ops.facts.read import FactHistory, FactPage, FactView
-    from cortex.ops.facts.write import StoredFacts
-    from cortex.ops.search.search import SearchResult
-    from cortex.ops.transfer.export import ExportReport
+    from cortex.trust.admission.policy import AdmissionRule
 
 _QUOTED = "  | "
 _LATER_CHARS_MAX = 400
@@ -594,7 +594,7 @@ def _read_headings(fact: Fact) -> str:
     """Return the headings that an import put in front of a section's text."""
     if not fact.meta:
         return ""
-    from cortex.memory.facts.file_parts import FilePart  # only imported facts need it
+    from cortex.documents.stored.file_parts import FilePart  # only imported facts need it
 
     return FilePart(fact.content, fact.key, fact.source, json.dumps(fact.meta), None, None).split_label()[0]
 

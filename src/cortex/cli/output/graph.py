@@ -6,7 +6,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.terminal import Screen, count_cells, one_line
 from cortex.memory.graph.entity_graph import EntitySummary, GraphEdge
-from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.memory.ops.facts.graph import EntityList, EntityPath, Neighbourhood
 
 
 def render_entities(result: EntityList, screen: Screen) -> Iterator[str]:

@@ -7,12 +7,12 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.output import plain
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.node_state.devices import describe_device
-from cortex.ops.sync.hub_status import HubStatus, describe_lag, describe_problems
+from cortex.sync.ops.hub.hub_status import HubStatus, describe_lag, describe_problems
+from cortex.sync.state.devices import describe_device
 
 if TYPE_CHECKING:  # `status` should not import the hub operations
-    from cortex.ops.sync.admit import AdmittedEntries
-    from cortex.ops.sync.hub import HubSynced
+    from cortex.sync.ops.hub.admit import AdmittedEntries
+    from cortex.sync.ops.hub.hub import HubSynced
 
 
 def render_status(status: HubStatus, screen: Screen) -> Iterator[str]:

@@ -7,11 +7,11 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line, wrap
-from cortex.learning.model import ConfiguredModel, LearnedFact, LearnReport
-from cortex.learning.planning import DEFAULT_DAYS, RunPlan
-from cortex.learning.transcripts.digests import CLIENTS
-from cortex.learning.undoing import UndoneRun
-from cortex.memory.learned.daily import DailyConsent
+from cortex.sessions.learned.daily import DailyConsent
+from cortex.sessions.learning.model import ConfiguredModel, LearnedFact, LearnReport
+from cortex.sessions.learning.planning import DEFAULT_DAYS, RunPlan
+from cortex.sessions.learning.transcripts.digests import CLIENTS
+from cortex.sessions.learning.undoing import UndoneRun
 
 _INDENT = " " * 10
 _CONTENTS = (

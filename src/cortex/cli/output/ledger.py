@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 
 from msgspec import structs
 
+from cortex.admin.database_file import Initialized
 from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli import terminal
@@ -12,18 +13,17 @@ from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line
 from cortex.ledger.findings import LogChecked, Verification
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
-from cortex.ops.ledger.verify_external import ExternalReport
-from cortex.ops.node.database_file import Initialized
-from cortex.ops.verification import lines
-from cortex.ops.verification.lines import format_entry_count
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.verification.witnesses import StampedNote, WitnessResult
-from cortex.ops.votes import last_resolution
-from cortex.ops.votes.exports import ExportedVotes, VoteExports
-from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLogEntry
-from cortex.ops.votes.log import VoteLogHead
-from cortex.ops.votes.resubmit import LeftBallot, Resubmitted
+from cortex.trust.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
+from cortex.trust.ops.ledger.verify_external import ExternalReport
+from cortex.trust.ops.verification import lines
+from cortex.trust.ops.verification.lines import format_entry_count
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.verification.witnesses import StampedNote, WitnessResult
+from cortex.trust.ops.votes import last_resolution
+from cortex.trust.ops.votes.exports import ExportedVotes, VoteExports
+from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLogEntry
+from cortex.trust.ops.votes.log import VoteLogHead
+from cortex.trust.ops.votes.resubmit import LeftBallot, Resubmitted
 
 _OUTCOMES = {"cosigned": "✓ cosigned by", "kept": "✓ stored by", "seen": "✗ refused by", "failed": "– failed:"}
 

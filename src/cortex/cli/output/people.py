@@ -6,10 +6,10 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.cli.output.api_keys import format_confirmations
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.node.people import ClientGrant, People, Person, RemovedPerson
-from cortex.ops.node.people_adding import AddedPerson
-from cortex.ops.node.people_leaving import AffectedProposal, Departure
-from cortex.ops.node.roles import ChangedRole, KeyHolder
+from cortex.trust.ops.people.people import ClientGrant, People, Person, RemovedPerson
+from cortex.trust.ops.people.people_adding import AddedPerson
+from cortex.trust.ops.people.people_leaving import AffectedProposal, Departure
+from cortex.trust.ops.people.roles import ChangedRole, KeyHolder
 
 
 def render_added_person(person: AddedPerson, screen: Screen) -> Iterator[str]:

@@ -6,8 +6,8 @@ from cortex.base.plurals import format_count
 from cortex.cli.output.api_keys import format_confirmations
 from cortex.cli.output.facts import format_include, format_rule
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.facts.project_includes import ProjectInclude
-from cortex.ops.facts.project_policy import ProjectPolicy
+from cortex.memory.ops.facts.project_includes import ProjectInclude
+from cortex.trust.ops.admission.project_policy import ProjectPolicy
 
 
 def render_policy(result: ProjectPolicy, screen: Screen) -> Iterator[str]:

@@ -5,6 +5,9 @@ from typing import Any
 
 from msgspec import Struct
 
+from cortex.admin.database_file import Initialized
+from cortex.admin.doctor import Diagnosis
+from cortex.admin.health import Health
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
@@ -30,47 +33,44 @@ from cortex.cli.terminal import Screen, one_line
 from cortex.documents.imports.documents import ImportedDocuments
 from cortex.documents.imports.import_files import ImportReport
 from cortex.ledger.findings import Verification
+from cortex.memory.ops.erasure.requests import ForgottenFacts
+from cortex.memory.ops.facts.audit import AuditReport
+from cortex.memory.ops.facts.graph import EntityList, EntityPath, Neighbourhood
+from cortex.memory.ops.facts.project_includes import ProjectInclude
+from cortex.memory.ops.facts.retract_many import RetractedFacts
+from cortex.memory.ops.facts.share_request import SharedFacts
+from cortex.memory.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.ranks import find_document
-from cortex.ops.activity.model import Activity
-from cortex.ops.agents.admin_key import AdminChange, AdminStatus
-from cortex.ops.agents.agents import AgentList, AgentView
-from cortex.ops.agents.trust_level import AgentChange
-from cortex.ops.cluster.check import ClusterCheck
-from cortex.ops.cluster.conflicts import ConflictList, SettledConflict
-from cortex.ops.cluster.rejoin import Rejoined
-from cortex.ops.erasure.requests import ForgottenFacts
-from cortex.ops.facts.audit import AuditReport
-from cortex.ops.facts.graph import EntityList, EntityPath, Neighbourhood
-from cortex.ops.facts.project_includes import ProjectInclude
-from cortex.ops.facts.project_policy import ProjectPolicy
-from cortex.ops.facts.retract_many import RetractedFacts
-from cortex.ops.facts.share_request import SharedFacts
-from cortex.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
-from cortex.ops.ledger.verify_external import ExternalReport
-from cortex.ops.node.api_keys import ApiKey, ApiKeys, NewApiKey
-from cortex.ops.node.database_file import Initialized
-from cortex.ops.node.doctor import Diagnosis
-from cortex.ops.node.health import Health
-from cortex.ops.node.people import People, Person, RemovedPerson
-from cortex.ops.node.people_adding import AddedPerson
-from cortex.ops.node.roles import ChangedRole
-from cortex.ops.node_state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
-from cortex.ops.review.model import ReviewOutcome, ReviewQueue
-from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
-from cortex.ops.sync.admit import AdmittedEntries
-from cortex.ops.sync.hub import HubSynced
-from cortex.ops.sync.hub_status import HubStatus
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes.ballots import CountedVote, CountedVotes
-from cortex.ops.votes.exports import ExportedVotes, VoteExports
-from cortex.ops.votes.fact_votes import FactVotes
-from cortex.ops.votes.history_and_proofs import ProofOfVote, VoteHistory
-from cortex.ops.votes.log import VoteLogHead
-from cortex.ops.votes.policies import ClockConfirmed, PolicyView
-from cortex.ops.votes.resolve import Resolution
-from cortex.ops.votes.resubmit import Resubmitted
-from cortex.ops.votes.submit_event import SubmittedEvent
+from cortex.sessions.ops.activity.model import Activity
+from cortex.sync.ops.cluster.check import ClusterCheck
+from cortex.sync.ops.cluster.conflicts import ConflictList, SettledConflict
+from cortex.sync.ops.cluster.rejoin import Rejoined
+from cortex.sync.ops.hub.admit import AdmittedEntries
+from cortex.sync.ops.hub.hub import HubSynced
+from cortex.sync.ops.hub.hub_status import HubStatus
+from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
+from cortex.sync.state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
+from cortex.trust.ops.admission.project_policy import ProjectPolicy
+from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus
+from cortex.trust.ops.agents.agents import AgentList, AgentView
+from cortex.trust.ops.agents.trust_level import AgentChange
+from cortex.trust.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
+from cortex.trust.ops.ledger.verify_external import ExternalReport
+from cortex.trust.ops.people.api_keys import ApiKey, ApiKeys, NewApiKey
+from cortex.trust.ops.people.people import People, Person, RemovedPerson
+from cortex.trust.ops.people.people_adding import AddedPerson
+from cortex.trust.ops.people.roles import ChangedRole
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
+from cortex.trust.ops.votes.exports import ExportedVotes, VoteExports
+from cortex.trust.ops.votes.fact_votes import FactVotes
+from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, VoteHistory
+from cortex.trust.ops.votes.log import VoteLogHead
+from cortex.trust.ops.votes.policies import ClockConfirmed, PolicyView
+from cortex.trust.ops.votes.resolve import Resolution
+from cortex.trust.ops.votes.resubmit import Resubmitted
+from cortex.trust.ops.votes.submit_event import SubmittedEvent
 
 _PREVIEW_CHARS = 300
 _SHARED_CHARS = 70

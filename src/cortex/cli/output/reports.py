@@ -4,19 +4,19 @@ import shlex
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
+from cortex.admin.database_file import Status, VotesFigures
 from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.cli.output import activity, hub, plain
 from cortex.cli.terminal import Screen, one_line
-from cortex.memory.learned.status import LearningStatus
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.node.database_file import Status, VotesFigures
-from cortex.ops.verification.run_history import LastRun
+from cortex.sessions.learned.status import LearningStatus
+from cortex.trust.ops.verification.run_history import LastRun
 
 if TYPE_CHECKING:  # `status` should not import these operations
+    from cortex.admin.doctor import Diagnosis
+    from cortex.admin.health import Health
     from cortex.documents.imports.documents import ImportedDocuments
-    from cortex.ops.node.doctor import Diagnosis
-    from cortex.ops.node.health import Health
 
 _LEFT_OUT_SHOWN = 3
 _PRIVATE = ("private_path", "private_facts", "current_private_facts", "kept_turns", "private_pending")

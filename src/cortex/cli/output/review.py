@@ -15,14 +15,14 @@ from cortex.cli.output.facts import format_evidence
 from cortex.cli.terminal import Screen
 from cortex.memory.gate import labels, scopes
 from cortex.memory.gate.browsing import find_file, locate_in_file
-from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.review.model import (
+from cortex.memory.ops.review.model import (
     NO_ITEMS_BUT_INCOMPLETE,
     ReviewFact,
     ReviewItem,
     ReviewOutcome,
     ReviewQueue,
 )
+from cortex.memory.recall.fact_lines import format_age
 
 # Limits for the compact layout, which shows several items per page.
 FACT_LINES_MAX = 5

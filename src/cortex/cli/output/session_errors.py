@@ -2,8 +2,8 @@
 
 from cortex.base import times
 from cortex.base.plurals import format_count
-from cortex.checking.session_errors import RecurringError, SessionErrors
 from cortex.cli.terminal import Screen, one_line
+from cortex.trust.checking.session_errors import RecurringError, SessionErrors
 
 
 def render_session_errors(result: SessionErrors, screen: Screen) -> list[str]:

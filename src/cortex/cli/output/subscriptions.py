@@ -7,7 +7,7 @@ from msgspec import structs
 from cortex.base.plurals import format_count
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line
-from cortex.ops.subscriptions.operations import Subscribed, Unsubscribed
+from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 
 
 def render_subscribed(result: Subscribed, screen: Screen) -> Iterator[str]:

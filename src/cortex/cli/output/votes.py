@@ -7,21 +7,21 @@ from cortex.base import plurals
 from cortex.base.ids import shorten_id
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, count_cells, one_line, wrap
-from cortex.memory.checks.check_results import parse_reason
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.votes import lines
-from cortex.ops.votes.last_resolution import WORDS, AdminResolution
+from cortex.trust.ops.votes import lines
+from cortex.trust.ops.votes.last_resolution import WORDS, AdminResolution
+from cortex.trust.votes.check_results import parse_reason
 
 if TYPE_CHECKING:  # `show` prints votes, but should not import the voting operations
-    from cortex.ops.agents.admin_key import AdminChange, AdminStatus
-    from cortex.ops.agents.agents import AgentList, AgentSummary, AgentView
-    from cortex.ops.agents.trust_level import AgentChange, ShownKey
-    from cortex.ops.votes.ballots import CountedVote, CountedVotes
-    from cortex.ops.votes.fact_votes import FactVotes, ShownVote
-    from cortex.ops.votes.policies import ClockConfirmed, PolicyView
-    from cortex.ops.votes.resolve import Resolution
-    from cortex.ops.votes.submit_event import SubmittedEvent
-    from cortex.ops.votes.tally import Tally
+    from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus
+    from cortex.trust.ops.agents.agents import AgentList, AgentSummary, AgentView
+    from cortex.trust.ops.agents.trust_level import AgentChange, ShownKey
+    from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
+    from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
+    from cortex.trust.ops.votes.policies import ClockConfirmed, PolicyView
+    from cortex.trust.ops.votes.resolve import Resolution
+    from cortex.trust.ops.votes.submit_event import SubmittedEvent
+    from cortex.trust.ops.votes.tally import Tally
 
 _HASH_CHARS = 16
 _SIGNS = {1: "+1", -1: "-1", 0: " 0"}

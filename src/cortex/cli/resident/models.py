@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 
 from cortex.base.system.files import stat_or_none
 from cortex.errors import CortexError
-from cortex.retrieval.embed import choose, model_files
-from cortex.retrieval.embed.model_files import LocalModel
+from cortex.memory.embed import choose, model_files
+from cortex.memory.embed.model_files import LocalModel
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Embedder
+    from cortex.memory.embed.embedder import Embedder
 
 # A model that has been unused for this long is released when another model is requested.
 UNUSED_SECONDS = 60

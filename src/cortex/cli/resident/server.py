@@ -25,7 +25,7 @@ from cortex.cli.resident.installed_files import InstalledFiles
 from cortex.cli.resident.models import ModelCache
 from cortex.cli.resident.subscriptions import ResidentRefresher
 from cortex.errors import CortexError
-from cortex.retrieval.embed import choose, model_files
+from cortex.memory.embed import choose, model_files
 
 IDLE_SECONDS = 600
 # Beyond this many connections, clients run their commands themselves.
@@ -43,11 +43,11 @@ _PRELOADED = (
     "cortex.cli.run",
     "cortex.cli.commands.facts",
     "cortex.cli.output.reports",
-    "cortex.integrations.hooks.command",
-    "cortex.integrations.hooks.recall",
-    "cortex.integrations.hooks.recall_by_meaning",
-    "cortex.integrations.hooks.review_notice",
-    "cortex.retrieval.index.vector_index",
+    "cortex.hooks.command",
+    "cortex.hooks.recall",
+    "cortex.hooks.recall_by_meaning",
+    "cortex.hooks.review_notice",
+    "cortex.memory.index.vector_index",
 )
 
 logger = logging.getLogger("cortex.resident")
@@ -203,7 +203,7 @@ def _run_command(argv: list[str]) -> int:
 
 
 def _run_hook(forwarded: ForwardedInvocation, words: list[str]) -> int:
-    from cortex.integrations.hooks import command  # imported by `warm_up`, after the model
+    from cortex.hooks import command  # imported by `warm_up`, after the model
 
     forwarded.input_seconds = limits.HOOK_SECONDS
     return command.answer(words)

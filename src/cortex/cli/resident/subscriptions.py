@@ -46,13 +46,13 @@ class ResidentRefresher:
     def close(self) -> None:
         """Wait for a running scrub. Its first step is to stop this process, whose memory may have the erased text."""
         if self._has_started:
-            from cortex.ops.subscriptions.refresh import wait_for_scrubs  # most databases have no subscription
+            from cortex.sync.ops.subscriptions.refresh import wait_for_scrubs  # most databases have no subscription
 
             wait_for_scrubs()
 
     def _refresh(self, chosen: Settings) -> None:
         from cortex.app import open_app  # the model is loaded before any command
-        from cortex.ops.subscriptions.refresher import refresh_subscriptions
+        from cortex.sync.ops.subscriptions.refresher import refresh_subscriptions
 
         try:
             with closing(open_app(chosen, face="cli", cwd=chosen.home, project="user", create=False)) as app:

@@ -7,8 +7,8 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import terminal
 from cortex.client.learning import open_target
-from cortex.learning import releasing
 from cortex.memory.model import Fact
+from cortex.sessions.learning import releasing
 from cortex.settings import Settings
 
 

@@ -4,7 +4,7 @@ from cortex.cli import terminal
 from cortex.cli.output.review import format_item
 from cortex.cli.review.session import DIGITS, SHARE, ReviewSession
 from cortex.cli.terminal import Screen
-from cortex.ops.review.model import ReviewItem
+from cortex.memory.ops.review.model import ReviewItem
 
 # The lines used by the heading, the key legend, two messages, and the blank lines between them.
 _FRAME_LINES = 7

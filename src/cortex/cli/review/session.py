@@ -9,8 +9,7 @@ from msgspec import structs
 from cortex.base.plurals import format_count
 from cortex.cli.review.keyboard import DOWN, ENTER, UP
 from cortex.errors import CortexError
-from cortex.ops.operation import Request
-from cortex.ops.review.model import (
+from cortex.memory.ops.review.model import (
     REVIEW_ITEMS_MAX,
     REVIEW_PAGE_ITEMS,
     ActionName,
@@ -22,6 +21,7 @@ from cortex.ops.review.model import (
     UndoReview,
     describe_left_items,
 )
+from cortex.ops.operation import Request
 
 DIGITS = "1234567890"
 SKIPPED = "Skipped."

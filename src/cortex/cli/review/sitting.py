@@ -10,9 +10,9 @@ from cortex.cli import exit_codes, terminal
 from cortex.cli.review import keyboard, page
 from cortex.cli.review.session import ReviewSession
 from cortex.cli.run import call_operation
-from cortex.learning.model import MAY_BE_ERASED
+from cortex.memory.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, REVIEW_ITEMS_MAX, ListReview, ReviewItem
 from cortex.ops.operation import Request
-from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, REVIEW_ITEMS_MAX, ListReview, ReviewItem
+from cortex.sessions.learning.model import MAY_BE_ERASED
 from cortex.settings import Settings, known_folders
 
 _ALTERNATE_SCREEN = b"\x1b[?1049h"

@@ -22,24 +22,24 @@ from cortex.dispatch.invoke import require_operation, run_locally
 from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import CortexError, Invalid
 from cortex.memory.anchors import gone
+from cortex.memory.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
+from cortex.memory.ops.export.export import ExportFacts, ExportReport
+from cortex.memory.ops.facts.audit import AuditFacts
+from cortex.memory.ops.facts.day_counts import CountDays, DayCount, DayCounts
+from cortex.memory.ops.facts.projects import ListProjects, Projects, add_summaries
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.retract_many import RetractedFacts, RetractFacts
+from cortex.memory.ops.facts.selection import SelectedFacts, check_digest, combine_previews
+from cortex.memory.ops.private import listing
+from cortex.memory.ops.review.model import ListReview, UndoReview
+from cortex.memory.ops.search.recall import Recall
 from cortex.memory.recall import briefings
 from cortex.ops.calls import OperationCall, add_notes
 from cortex.ops.context import Context, PrivateHandle
-from cortex.ops.episodes.messages import ListEpisodes, ListPatterns
-from cortex.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
-from cortex.ops.facts.audit import AuditFacts
-from cortex.ops.facts.day_counts import CountDays, DayCount, DayCounts
-from cortex.ops.facts.projects import ListProjects, Projects, add_summaries
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.retract_many import RetractedFacts, RetractFacts
-from cortex.ops.facts.selection import SelectedFacts, check_digest, combine_previews
 from cortex.ops.operation import Operation
-from cortex.ops.private import listing
-from cortex.ops.review.model import ListReview, UndoReview
-from cortex.ops.search.recall import Recall
-from cortex.ops.transfer.export import ExportFacts, ExportReport
-from cortex.repository import steps
+from cortex.sessions.ops.episodes.messages import ListEpisodes, ListPatterns
 from cortex.settings.connections import Connection, ignore_connections
+from cortex.trust.repository import steps
 
 
 async def run_everywhere(

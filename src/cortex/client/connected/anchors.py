@@ -11,17 +11,17 @@ from cortex.base.request_base import Request, Run
 from cortex.errors import Conflict, NotFound
 from cortex.memory.anchors import stored
 from cortex.memory.model import Fact, RevisionContent, WrittenFact
+from cortex.memory.ops.anchor_states import attach_to_all, check_facts
+from cortex.memory.ops.facts import anchoring, write
+from cortex.memory.ops.facts.anchored_requests import cite_new
+from cortex.memory.ops.facts.commands import STORED_COMPARED_MAX
+from cortex.memory.ops.facts.read import FactPage, ListFacts, ShowFact
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
+from cortex.memory.ops.review.model import ReviewQueue
+from cortex.memory.ops.search.hook_request import SelectHookFacts
 from cortex.memory.recall.briefings import Briefing
-from cortex.ops.anchor_states import attach_to_all, check_facts
 from cortex.ops.calls import add_notes
 from cortex.ops.context import Context
-from cortex.ops.facts import anchoring, write
-from cortex.ops.facts.anchored_requests import cite_new
-from cortex.ops.facts.commands import STORED_COMPARED_MAX
-from cortex.ops.facts.read import FactPage, ListFacts, ShowFact
-from cortex.ops.facts.write import NewFact, ReviseFact, StoreFact, StoreFacts
-from cortex.ops.review.model import ReviewQueue
-from cortex.ops.search.hook_request import SelectHookFacts
 
 _STALE_NOTE = "The server cannot see your code. `cortex code facts --state stale` lists the facts whose code changed."
 

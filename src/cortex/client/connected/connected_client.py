@@ -18,14 +18,14 @@ from cortex.dispatch.local_backend import LocalBackend
 from cortex.documents.formats.sources.collect import SourceFile
 from cortex.errors import CortexError, Forbidden, Locked
 from cortex.memory.anchors import gone
-from cortex.ops.activity.model import LookUpToldFacts, ToldFacts
+from cortex.memory.ops.review.model import ListReview
 from cortex.ops.context import Context
-from cortex.ops.node.api_keys import ReadKeyInfo
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import Permissions
-from cortex.ops.review.model import ListReview
 from cortex.server.headers import AGENT
+from cortex.sessions.ops.activity.model import LookUpToldFacts, ToldFacts
 from cortex.settings.connections import Connection, apply_connection
+from cortex.trust.ops.people.api_keys import ReadKeyInfo
 
 
 class ConnectedClient(Client):

@@ -7,9 +7,9 @@ from msgspec import Struct, structs
 from cortex.base.system.invocation import require_own_process
 from cortex.client.connected.destinations import LocatedFact, choose_destination
 from cortex.errors import CortexError, Invalid
+from cortex.memory.ops.review.deciding import describe_failure
+from cortex.memory.ops.review.model import DecideReview, ProposeReview, ReviewOutcome, join_outcomes
 from cortex.ops.context import Context
-from cortex.ops.review.deciding import describe_failure
-from cortex.ops.review.model import DecideReview, ProposeReview, ReviewOutcome, join_outcomes
 from cortex.settings.connections import Connection
 
 

@@ -135,7 +135,7 @@ async def _refuse_ambiguous_ids(ctx: Context, current: RequestDestination, locat
     for name, fact in located.items():
         if to_hex(name).endswith(shorten_id(fact.id)):
             continue
-        from cortex.ops.facts.read import ShowFact  # ids are usually complete, or as Cortex shows them
+        from cortex.memory.ops.facts.read import ShowFact  # ids are usually complete, or as Cortex shows them
 
         async with open_caller(ctx, current.connection, current.project) as server:
             with suppress(NotFound, Unauthenticated, Unavailable):  # local facts stay usable in an outage
@@ -147,7 +147,7 @@ async def _refuse_ambiguous_ids(ctx: Context, current: RequestDestination, locat
 async def _require_on_server(server: ConnectedCaller, names: Sequence[str]) -> None:
     """Raise NotFound for an id of another server, before this one receives the text that was meant for it."""
     for name in names:
-        from cortex.ops.facts.read import ShowFact  # a store names no fact
+        from cortex.memory.ops.facts.read import ShowFact  # a store names no fact
 
         try:
             await server.client.send_request(ShowFact(id=name))

@@ -19,10 +19,10 @@ from cortex.client.opening import open_routed_app
 from cortex.documents import renames
 from cortex.documents.watchlist import sources
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
+from cortex.memory.ops.private import enable
 from cortex.memory.projects import hidden_facts, project_aliases, projects
 from cortex.memory.versions.versions import is_current
 from cortex.ops.context import Context
-from cortex.ops.private import enable
 from cortex.settings import Settings, get_default_project, known_folders, load
 from cortex.settings.connections import Connection, apply_connection, read_connections, update_connections
 from cortex.settings.uploads import ServerUploads, read_uploads, write_uploads

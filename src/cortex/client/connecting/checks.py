@@ -13,14 +13,14 @@ from cortex.client.sign_in import SavedSignIn
 from cortex.db.connect import connect_reader, query_value
 from cortex.documents.following.import_counts import FollowedRecord, ReadFollowed
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
+from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.projects import private_record
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.node.api_keys import ReadKeyInfo, hash_secret
-from cortex.ops.node_state import hub_state
 from cortex.ops.permissions import SCOPES
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, apply_connection, read_connections
 from cortex.settings.project_detection import USER
+from cortex.sync.state import hub_state
+from cortex.trust.ops.people.api_keys import ReadKeyInfo, hash_secret
 
 
 def check_machine(settings: Settings) -> None:

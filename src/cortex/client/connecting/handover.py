@@ -12,13 +12,14 @@ from cortex.documents import privacy
 from cortex.documents.following import sharing
 from cortex.documents.following.publication import choose_remote
 from cortex.documents.following.refresh import lock_source
+from cortex.documents.stored import team
 from cortex.documents.team import clone
 from cortex.documents.team.refresh import watch_branch
 from cortex.documents.watchlist import check, sources
 from cortex.documents.watchlist.sources import FollowedFile, FollowedSource, SourceState
 from cortex.documents.watchlist.stamps import Stamps
 from cortex.errors import Invalid, NotFound
-from cortex.memory.facts import lookup, team
+from cortex.memory.facts import lookup
 from cortex.settings import Settings
 from cortex.settings.uploads import HandedSource, ServerUploads
 

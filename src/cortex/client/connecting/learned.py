@@ -10,12 +10,12 @@ from cortex.db.connect import Tx
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.protection import find_protection
-from cortex.memory.learned.reading import RecordReader
 from cortex.memory.model import Fact
+from cortex.memory.ops.sources import open_sources
 from cortex.memory.state_records import ASSESSMENTS, PROTECTED_REVISIONS, USER_REPEATS, Assessment, UserRepeat
 from cortex.ops.context import Context
-from cortex.ops.sources import open_sources
+from cortex.sessions.learned.protection import find_protection
+from cortex.sessions.learned.reading import RecordReader
 
 # A local fact, and the server's current revision with the same text.
 Copies = Sequence[tuple[Fact, ServerRevision]]

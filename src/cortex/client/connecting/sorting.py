@@ -11,21 +11,22 @@ from cortex.base import rule_scopes
 from cortex.db.connect import Tx
 from cortex.documents import privacy
 from cortex.documents.entries import statements
+from cortex.documents.stored import team
+from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.anchors import stored
-from cortex.memory.facts import application_data, fact_secrets, lookup, team
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import application_data, fact_secrets, lookup
 from cortex.memory.facts.personal_preferences import is_about_person
 from cortex.memory.gate import gated, unvouched
 from cortex.memory.gate.audience import is_personal
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
-from cortex.memory.learned.messages import LEARNED_FROM
-from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
-from cortex.memory.sessions import captured, session_turns
+from cortex.memory.ops.facts.write import NewFact
 from cortex.memory.versions import histories, moves, replacements
-from cortex.ops.facts.write import NewFact
+from cortex.sessions.kept import captured, session_turns
+from cortex.sessions.learned.messages import LEARNED_FROM
+from cortex.sessions.learned.records import QUOTE_KEY
 from cortex.settings.uploads import UploadLink
 
 NOT_CURRENT = "it is not current"

@@ -19,13 +19,13 @@ from cortex.documents.watchlist import check, sources
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.memory.gate.audience import PREFERENCE
 from cortex.memory.model import Fact
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, StoreFacts
+from cortex.memory.ops.private import moving
 from cortex.ops.client import responses
 from cortex.ops.context import Context
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, StoreFacts
-from cortex.ops.private import moving
-from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.uploads import ServerUploads, UploadLink, write_uploads
 
 UPLOAD_BATCH_FACTS = 500

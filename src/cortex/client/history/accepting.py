@@ -15,12 +15,12 @@ from cortex.client.history.record import ServerHistory
 from cortex.errors import Conflict, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import LOST_ID_KEY
-from cortex.memory.admission.proposals import read_proposed
 from cortex.memory.anchors import stored
 from cortex.memory.model import UNSHARED_KEY
+from cortex.memory.ops.facts.write import StoreFact
 from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentWrite
-from cortex.ops.facts.write import StoreFact
+from cortex.trust.admission.proposals import read_proposed
 
 # Cortex's other `meta` keys describe the fact's state on the server.
 _OFFERED_META = (stored.META_KEY, rule_scopes.META_KEY)

@@ -18,15 +18,15 @@ from cortex.client.history import comparing, record, uploads
 from cortex.client.history.record import ServerHistory
 from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
 from cortex.ledger.heads import Head
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact
+from cortex.memory.ops.facts.write_fates import WRITES_MAX, WriteFate, WriteMark, mark_write
 from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentWrite
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact
-from cortex.ops.facts.write_fates import WRITES_MAX, WriteFate, WriteMark, mark_write
-from cortex.ops.ledger.growth import Growth, ProveGrowth
 from cortex.settings import Settings
 from cortex.settings.connections import Connection, read_connections
 from cortex.settings.server_folders import locate_server_folder
+from cortex.trust.ops.ledger.growth import Growth, ProveGrowth
 
 CHECK_SECONDS = 10
 LOCK = "lock"

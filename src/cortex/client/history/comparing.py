@@ -11,9 +11,9 @@ from cortex.errors import Corrupt, CortexError
 from cortex.ledger import chain, checkpoint, merkle
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.ledger.heads import Head, parse_head
-from cortex.memory.subscriptions.feed import split_hashes
-from cortex.ops.ledger.growth import Growth
-from cortex.votes import log as vote_logs
+from cortex.sync.subscriptions.feed import split_hashes
+from cortex.trust.ops.ledger.growth import Growth
+from cortex.trust.votes import log as vote_logs
 
 # A member of a cluster may lack another member's entries for this long. After that, they count as lost.
 LAG_SECONDS = 86_400

@@ -14,14 +14,14 @@ from cortex.errors import Conflict, NotFound
 from cortex.memory.erasure.erasure import select_unerased
 from cortex.memory.facts import lookup
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts.write import ForgetFact, ReviseFact
+from cortex.memory.ops.facts.write_fates import WRITES_MAX, mark_write
 from cortex.memory.recall.ranks import is_document_part
 from cortex.memory.versions.versions import is_current
-from cortex.ops.facts.write import ForgetFact, ReviseFact
-from cortex.ops.facts.write_fates import WRITES_MAX, mark_write
-from cortex.ops.ledger.growth import Growth, ProveGrowth
 from cortex.settings import Settings
 from cortex.settings.connections import ignore_connections, read_connections
 from cortex.settings.uploads import read_uploads
+from cortex.trust.ops.ledger.growth import Growth, ProveGrowth
 
 
 async def settle_uploads(settings: Settings, call: Run, send: Callable[[ProveGrowth], Awaitable[Growth]]) -> None:

@@ -10,7 +10,7 @@ from cortex.client.history.checking import HistoryClient
 from cortex.client.history.record import Breach, ServerHistory, format_key
 from cortex.errors import Forbidden
 from cortex.ledger.findings import CloneReport, Finding, Verification
-from cortex.ops.verification.run import VotesReport
+from cortex.trust.ops.verification.run import VotesReport
 
 _CODES: dict[Breach, str] = {"rolled_back": "ROLLBACK", "rewritten": "HISTORY_REWRITTEN", "key_changed": "OTHER_KEY"}
 _LIMITED_KEY = "only the outcome of its last verification, because your access does not cover all projects"

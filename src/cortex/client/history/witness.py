@@ -16,6 +16,9 @@ from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import Conflict, CortexError, NotFound
 from cortex.memory.gate.labels import UNVERIFIED_ADVICE
 from cortex.memory.model import WrittenFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ReviseFact, StoredFacts
+from cortex.memory.ops.review.model import DecideReview, ReviewOutcome
 from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops import fields
@@ -23,12 +26,9 @@ from cortex.ops.calls import add_notes
 from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentImport
 from cortex.ops.consistency import is_following_suspended
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ReviseFact, StoredFacts
-from cortex.ops.ledger.growth import ProveGrowth
 from cortex.ops.operation import Operation
-from cortex.ops.review.model import DecideReview, ReviewOutcome
 from cortex.settings.server_folders import locate_server_folder
+from cortex.trust.ops.ledger.growth import ProveGrowth
 
 # Without hooks, no session start checks the server. A client therefore does, after this time or this many new heads.
 DUE_SECONDS = 600

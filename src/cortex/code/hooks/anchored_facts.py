@@ -7,8 +7,8 @@ from pathlib import Path
 
 from cortex.base import limits, times
 from cortex.code.hooks.code_questions import HookQuestions
-from cortex.integrations.hooks.events import Event
-from cortex.integrations.hooks.recall import ARRANGE_ANCHORS
+from cortex.hooks.events import Event
+from cortex.hooks.recall import ARRANGE_ANCHORS
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.anchors.with_later import FactLine, group_lines

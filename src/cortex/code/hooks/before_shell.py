@@ -10,7 +10,7 @@ from cortex.code.versions.dirty_files import keep_dirty_files
 from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
 from cortex.git.git_layout import real_path
-from cortex.integrations.hooks.command import KEEP_WORK
+from cortex.hooks.command import KEEP_WORK
 
 
 @KEEP_WORK.fill

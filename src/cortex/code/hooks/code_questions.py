@@ -14,8 +14,8 @@ from cortex.code.answers.questions import EDITED_FILES_MAX, DescribeEdit, DrawCo
 from cortex.code.jobs import Job, JobCaller
 from cortex.code.worker.client import CodeClient
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound
+from cortex.hooks import background, error_log
 from cortex.integrations import clients
-from cortex.integrations.hooks import background, error_log
 from cortex.parts import LIST_TOUCHED
 from cortex.settings import Settings, get_default_project
 

@@ -8,7 +8,7 @@ from functools import cache, lru_cache
 
 import apsw
 
-from cortex.retrieval.index import unspaced
+from cortex.memory.index import unspaced
 
 # Longer runs of letters are data, such as base64.
 IDENTIFIER_BYTES_MAX = 120

@@ -15,7 +15,7 @@ from cortex.code.workspaces import registry
 from cortex.code.workspaces.locating import locate_folder
 from cortex.errors import CortexError, TimedOut
 from cortex.git.git_layout import real_path
-from cortex.ops.anchor_states import ANCHOR_JOBS, AnchorJobs, mark_unchecked
+from cortex.memory.ops.anchor_states import ANCHOR_JOBS, AnchorJobs, mark_unchecked
 from cortex.ops.context import Context
 
 # Extra time that a job gets on top of `code.deadline_ms`, because the worker may have to start first.

@@ -89,7 +89,7 @@ async def _read_workspace_facts(ctx: Context, workspace: str) -> Arrangement:
     if not connections:
         return await _read_anchored_facts(ctx)
     from cortex.code.workspaces import registry  # it loads the parsers, and most machines have no connections
-    from cortex.ops.search.hook_request import SelectHookFacts
+    from cortex.memory.ops.search.hook_request import SelectHookFacts
 
     records = await asyncio.to_thread(registry.recall_records, ctx.settings.code_folder)
     project = next((record.project for record in records if record.name == workspace), ctx.caller.project)
@@ -227,8 +227,8 @@ async def list_anchored_facts(ctx: Context, request: ListAnchoredFacts) -> Ancho
 
 async def _fetch_anchored(ctx: Context, request: ListAnchoredFacts) -> tuple[list[Fact], list[str]]:
     """List the anchored facts wherever their projects are connected to, with notes on any that are missing."""
-    from cortex.ops.facts.read import ListFacts  # only a connected project needs them
-    from cortex.ops.facts.server_facts import fetch_facts
+    from cortex.memory.ops.facts.read import ListFacts  # only a connected project needs them
+    from cortex.memory.ops.facts.server_facts import fetch_facts
 
     listing = ListFacts(project=request.project, all_projects=request.all_projects)
     page = await fetch_facts(ctx.call, listing, CODE_FACTS_FETCHED_MAX)

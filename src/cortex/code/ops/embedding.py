@@ -19,7 +19,7 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.context import Context
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Vectors
+    from cortex.memory.embed.embedder import Vectors
 
 
 STOP_SECONDS = 10

@@ -35,7 +35,7 @@ async def show_with_sessions(ctx: Context, request: ShowFileHistory) -> FileHist
 async def _add_sessions(ctx: Context, history: FileHistory) -> FileHistory:
     # Imported late, because the other `vfs` commands do not need them.
     from cortex.dispatch.invoke import PartialRead, require_operation
-    from cortex.ops.episodes.messages import ListEpisodes
+    from cortex.sessions.ops.episodes.messages import ListEpisodes
 
     request = ListEpisodes(at=f"/{history.path}", project=history.project, limit=HISTORY_SESSIONS_MAX)
     with PartialRead(require_operation(request)) as reading:

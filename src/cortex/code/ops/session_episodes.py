@@ -9,10 +9,10 @@ from cortex.code.ops.running import run_job
 from cortex.code.sessions.jobs import AbandonSession, MergeSession, ShowSessionStatus
 from cortex.code.sessions.results import SessionDetails, SessionMerge
 from cortex.errors import CortexError
-from cortex.memory.episodes.model import EPISODE_UNITS_MAX
 from cortex.ops.context import Context
-from cortex.ops.episodes.messages import RecordEpisode
-from cortex.ops.episodes.operations import store_episode
+from cortex.sessions.episodes.model import EPISODE_UNITS_MAX
+from cortex.sessions.ops.episodes.messages import RecordEpisode
+from cortex.sessions.ops.episodes.operations import store_episode
 from cortex.settings.connections import find_connection
 
 

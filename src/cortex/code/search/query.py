@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cortex.code.index.terms import list_terms
 from cortex.code.search.jobs import find_languages
-from cortex.retrieval.index.full_text import STOP_WORDS
+from cortex.memory.index.full_text import STOP_WORDS
 
 TERMS_MAX = 64
 # Words such as `to`, `is` and `not` mean little in a sentence, but they distinguish `to_json` from `from_json`.

@@ -14,9 +14,9 @@ from cortex.code.worker.embedding import TreeEmbedder, is_worker_running
 from cortex.code.worker.embedding_queue import EmbeddingTicket
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
-from cortex.retrieval.embed.batches import BatchEmbedder
-from cortex.retrieval.embed.choose import get_prefixes, open_embedder, share_resident_model
-from cortex.retrieval.embed.embedder import embed_texts
+from cortex.memory.embed.batches import BatchEmbedder
+from cortex.memory.embed.choose import get_prefixes, open_embedder, share_resident_model
+from cortex.memory.embed.embedder import embed_texts
 from cortex.settings import Settings
 
 _NICENESS = 10

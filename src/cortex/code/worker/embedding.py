@@ -18,7 +18,7 @@ from cortex.errors import CortexError
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Vectors
+    from cortex.memory.embed.embedder import Vectors
 
 # The number of texts that a search embeds before it responds. This takes about half a second with the local model.
 URGENT_TEXTS = 128

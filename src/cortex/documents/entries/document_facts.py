@@ -9,8 +9,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.db.connect import Tx
+from cortex.documents.stored import entry_marks, file_parts
 from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory.facts import entry_marks, file_parts, lookup, marks
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact

@@ -8,9 +8,10 @@ from typing import Any, NamedTuple
 from cortex.db.connect import Tx
 from cortex.documents.entries import statements
 from cortex.documents.entries.pairing import CANDIDATES_MAX
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.file_parts import FilePart
 from cortex.memory.erasure import record_values
-from cortex.memory.facts import file_parts, lookup, text_lines
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import lookup, text_lines
 from cortex.memory.facts.text_lines import Words
 from cortex.memory.versions import histories
 

@@ -15,9 +15,10 @@ from cortex.documents.entries import document_facts
 from cortex.documents.entries.rule import Decision, Statement
 from cortex.documents.formats import document_names
 from cortex.documents.formats.items import Item
+from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
-from cortex.memory.facts import entry_marks, file_parts, lookup, marks
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact, RevisionContent, get_git_state
 from cortex.memory.versions import histories, slots
 from cortex.ops import fields

@@ -4,9 +4,10 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.documents.entries.rule import Action
+from cortex.documents.stored import entry_marks
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULED_BY_KEY, OVERRULES_KEY, is_of_kind_sql
-from cortex.memory.facts import entry_marks, lookup, marks, pins
+from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
 from cortex.memory.versions import histories

@@ -18,18 +18,19 @@ from cortex.documents import privacy
 from cortex.documents.entries import rule
 from cortex.documents.formats.document_names import find_document
 from cortex.documents.imports.memory_access import MemoryAccess
-from cortex.memory.facts import file_parts, lookup, text_lines
+from cortex.documents.stored import file_parts
+from cortex.memory.facts import lookup, text_lines
 from cortex.memory.model import get_git_state
+from cortex.memory.ops.export import private_labels
+from cortex.memory.ops.export.export import ExportFacts
+from cortex.memory.ops.facts.authors import list_own_logs
+from cortex.memory.ops.facts.pin import PinFact
+from cortex.memory.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact
 from cortex.memory.versions.replacements import REPLACED_BY
 from cortex.ops.client import responses
-from cortex.ops.facts.authors import list_own_logs
-from cortex.ops.facts.pin import PinFact
-from cortex.ops.facts.read import ShowFact
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact
-from cortex.ops.ledger.ledger import ProveFact
-from cortex.ops.transfer import private_labels
-from cortex.ops.transfer.export import ExportFacts
 from cortex.settings.project_detection import USER
+from cortex.trust.ops.ledger.ledger import ProveFact
 
 # The facts that this machine stored under a document's keys. A teammate's file may have the same name.
 _OWN_SECTIONS = (

@@ -11,6 +11,7 @@ from typing import Any
 
 from msgspec import structs
 
+from cortex.admin.doctor import Check
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.base.request_base import Run
@@ -24,14 +25,13 @@ from cortex.documents.watchlist.sources import FollowedSource
 from cortex.errors import Conflict, CortexError, Invalid, Unavailable
 from cortex.memory.facts import change_order, lookup
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.ops.facts import authors, holding_back
+from cortex.memory.ops.private import moving
 from cortex.memory.projects import projects
 from cortex.memory.state_records import LAST_SYNC
 from cortex.ops import fields
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
-from cortex.ops.facts import authors, holding_back
-from cortex.ops.node.doctor import Check
-from cortex.ops.private import moving
 from cortex.settings.project_detection import USER
 
 _CHECK = "personal files"

@@ -9,14 +9,14 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.documents.entries.document_facts import DocumentIndex, count_documents
 from cortex.documents.imports.documents import FollowedChanged, FollowedEntry
+from cortex.documents.stored import file_parts, team
 from cortex.ledger.mark_entries import FROM_COMMIT
-from cortex.memory.admission import policy
-from cortex.memory.facts import file_parts, team
 from cortex.memory.gate.time_view import compute_effective_now
+from cortex.memory.ops.facts.write_guard import find_proposer, may_publish, require_publisher
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import find_proposer, may_publish, require_publisher
 from cortex.ops.operation import Access, Private, Request, Steps, operation
+from cortex.trust.admission import policy
 
 _IMPORTS = (
     f"SELECT r.recorded_at, r.valid_until IS NULL, iif(m.subject LIKE '{FROM_COMMIT}%', m.digest, NULL)"

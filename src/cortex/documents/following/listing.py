@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.admin.doctor import Check
 from cortex.base import times
 from cortex.base.plurals import format_count
 from cortex.documents import privacy
@@ -19,7 +20,6 @@ from cortex.documents.imports.renamed_folders import build_folder_naming
 from cortex.documents.watchlist import check, checkouts, sources
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.errors import CortexError
-from cortex.ops.node.doctor import Check
 from cortex.settings import Settings
 from cortex.settings.connections import unbind_settings
 from cortex.settings.document_naming import NamingContext, build_naming_context, escape_name

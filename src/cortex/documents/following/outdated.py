@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct, structs
 
+from cortex.documents.stored.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.documents.watchlist import check, sources
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.documents.watchlist.stamps import Stamps
 from cortex.errors import Unavailable
-from cortex.memory.facts.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.memory.gate import labels
 from cortex.memory.model import TEAM_META_KEY, Fact
 from cortex.settings import Settings, holds_projects
@@ -144,7 +144,7 @@ def _list_fetched(source: FollowedSource, state: SourceState) -> list[str]:
 
 def _list_origins(fact: Fact) -> list[str]:
     """List a fact's id and the files that it may come from. TEAM_FOLDER stands for all team files."""
-    from cortex.memory.facts import file_parts  # files are rarely outdated
+    from cortex.documents.stored import file_parts  # files are rarely outdated
 
     source = fact.source or ""
     state = (fact.meta or {}).get(TEAM_META_KEY)

@@ -17,11 +17,11 @@ from cortex.base.system import file_lock
 from cortex.documents.following import sharing
 from cortex.documents.following.source_run import RETRY_SECONDS, SourceRun
 from cortex.documents.imports.memory_access import MemoryAccess
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.watchlist import check, sources
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.documents.watchlist.stamps import Stamps
 from cortex.errors import CortexError, Forbidden, Unauthenticated, Unavailable
-from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.ops.consistency import suspend_following, sync_after_restore
 from cortex.ops.context import Context
 from cortex.ops.permissions import EVERYTHING

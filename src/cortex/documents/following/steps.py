@@ -23,14 +23,14 @@ from cortex.ops.operation import FollowingStep
 from cortex.settings.project_detection import USER, check_name
 
 if TYPE_CHECKING:
+    from cortex.admin.doctor import Diagnose, Diagnosis
     from cortex.documents.imports.documents import EndDocuments, ImportedDocuments, ListDocuments
     from cortex.documents.imports.import_request import ImportFiles, ImportReport
     from cortex.documents.imports.memory_access import MemoryAccess
+    from cortex.memory.ops.facts.audit import AuditFacts, AuditReport
+    from cortex.memory.ops.facts.projects import RenamedProject, RenameProject
+    from cortex.memory.ops.search.recall import Recall
     from cortex.memory.recall.briefings import Briefing
-    from cortex.ops.facts.audit import AuditFacts, AuditReport
-    from cortex.ops.facts.projects import RenamedProject, RenameProject
-    from cortex.ops.node.doctor import Diagnose, Diagnosis
-    from cortex.ops.search.recall import Recall
 
 
 # A read waits this long for changed files to be imported. The next one continues the import.

@@ -21,6 +21,7 @@ from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.following import publication, refresh, shared_versions
+from cortex.documents.stored import team
 from cortex.documents.team import clone, ordering
 from cortex.documents.team.model import ReadTeamMemory, TeamVersion
 from cortex.documents.team.refresh import read_agreed_remote
@@ -30,14 +31,14 @@ from cortex.documents.watchlist.stamps import UNSETTLED
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, Unavailable
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import HELD_BACK
-from cortex.memory.facts import lookup, marks, team
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact, get_git_state
+from cortex.memory.ops.private import moving
 from cortex.memory.projects import projects
 from cortex.ops.consistency import suspend_following
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.ops.private import moving
 from cortex.settings.document_naming import escape_name
 
 _LOCK_SECONDS = 30

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.private_tags import list_tags
 from cortex.base.sentences import split_sentences
-from cortex.retrieval.index import full_text
+from cortex.memory.index import full_text
 
 # Codex's editor extension puts open files and selections before this.
 REQUEST_HEADING = compile_lazily(r"\A\s*# .*\n## My request(?: for Codex)?:", re.DOTALL)

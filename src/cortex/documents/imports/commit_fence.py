@@ -8,10 +8,10 @@ from msgspec import Meta
 
 from cortex.base import ids, limits
 from cortex.db.connect import Tx
+from cortex.documents.stored import team
 from cortex.errors import RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_KIND, FROM_COMMIT
-from cortex.memory.facts import team
 from cortex.ops.context import Context
 from cortex.ops.journal import Command, Journal, Proposal
 from cortex.ops.operation import Order

@@ -14,19 +14,20 @@ from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.imports import import_changes
 from cortex.documents.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
+from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored.file_parts import FilePart
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import RevisionConflict
 from cortex.ledger.mark_entries import ENTRY_GONE
-from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.facts import entry_marks, file_parts, lookup
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import lookup
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact, RevisionContent
+from cortex.memory.ops.facts import replacing
+from cortex.memory.ops.facts.write import RetractFact, ReviseFact, retract, revise
 from cortex.memory.versions import histories, slots
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts import replacing
-from cortex.ops.facts.write import RetractFact, ReviseFact, retract, revise
 
 # A moved entry is looked for among this many of the project's latest revisions.
 MOVED_REVISIONS_MAX = 5_000

@@ -9,7 +9,7 @@ from cortex.documents.formats import document_names, likeness
 from cortex.documents.formats.items import Item
 from cortex.documents.formats.notes import front_matter
 from cortex.documents.formats.records import columns
-from cortex.memory.facts import file_parts
+from cortex.documents.stored import file_parts
 from cortex.memory.model import Fact
 
 # Only this many new entries and missing facts of a file are compared by their words.

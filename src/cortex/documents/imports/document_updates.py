@@ -28,12 +28,13 @@ from cortex.documents.imports.import_changes import ImportedChange, NewVersion, 
 from cortex.documents.imports.import_decisions import EntryJudge, Verdict
 from cortex.documents.imports.import_task import ImportTask, Part
 from cortex.documents.imports.known_facts import KnownFact, KnownFacts, hash_details, shorten_source
+from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import Conflict, CortexError
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
 from cortex.memory.changes import facts
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import entry_marks, file_parts, lookup, marks
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects

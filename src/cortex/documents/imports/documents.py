@@ -11,9 +11,9 @@ from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts
 from cortex.documents.imports import document_endings
 from cortex.documents.imports.commit_fence import Published, fence_writes
+from cortex.documents.stored import team
 from cortex.errors import Invalid, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory.facts import team
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.ops import fields
 from cortex.ops.context import Context

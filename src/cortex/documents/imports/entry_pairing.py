@@ -19,9 +19,9 @@ from cortex.documents.formats.items import Item
 from cortex.documents.imports import document_matching
 from cortex.documents.imports.document_matching import IMPORT_COMPARED_MAX, NewEntries
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored.file_parts import FilePart
 from cortex.memory.erasure import record_values
 from cortex.memory.facts import text_lines
-from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import Words
 
 # A file in which every entry was edited counts as moved only if the other file vanished within this time.

@@ -10,17 +10,18 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts, versions
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored import entry_marks, import_runs
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
-from cortex.memory.changes import facts, import_runs
-from cortex.memory.changes.import_runs import ImportRun
-from cortex.memory.facts import entry_marks, marks, pins
+from cortex.memory.changes import facts
+from cortex.memory.facts import marks, pins
 from cortex.memory.gate.time_view import clamp_clock_step
 from cortex.memory.model import RevisionContent
-from cortex.memory.sessions import captured
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
+from cortex.sessions.kept import captured
 
 
 class ImportedChange(Struct, frozen=True):

@@ -18,21 +18,20 @@ from cortex.db.connect import Tx
 from cortex.documents.formats.cortex4.votes import ChainFinding, OldAgent, OldTrust, OldVote, format_reason
 from cortex.documents.formats.items import Skip, sanitize_label
 from cortex.errors import NotFound, Retracted, Sensitive
-from cortex.memory.facts import vote_target
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.ops import refuse_secrets
-from cortex.ops.agents import signing
 from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
-from cortex.ops.node_state.api_key_records import list_key_agents
-from cortex.ops.votes.vote_checker import store_reason
-from cortex.votes import events
-from cortex.votes import log as logs
-from cortex.votes.apply import Applied
-from cortex.votes.events import AgentRegistered, Ballot, Signed
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, sign
-from cortex.votes.log import Log
+from cortex.trust.access.api_key_records import list_key_agents
+from cortex.trust.ops.agents import signing
+from cortex.trust.ops.votes.vote_checker import store_reason
+from cortex.trust.votes import events, vote_target
+from cortex.trust.votes import log as logs
+from cortex.trust.votes.apply import Applied
+from cortex.trust.votes.events import AgentRegistered, Ballot, Signed
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.keyring import EventSigner, sign
+from cortex.trust.votes.log import Log
 
 IMPORT_OLD_AGENTS_BATCH = 100
 

@@ -11,18 +11,19 @@ from cortex.documents.entries import rule, statements, versions
 from cortex.documents.entries.past import PastEntries
 from cortex.documents.entries.rule import Action
 from cortex.documents.entries.statements import HELD_BACK_KEY, StoredStatement, to_part
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.mark_entries import OVERRULES_KEY
 from cortex.memory.changes import facts, restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.erasure import record_values
 from cortex.memory.erasure.forgotten_lines import ForgottenLines
-from cortex.memory.facts import file_parts, lookup
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import lookup
 from cortex.memory.model import GIT_META_KEY, SHARED_AS_KEY, Fact, RevisionContent
+from cortex.memory.ops.facts import holding_back
 from cortex.memory.versions import histories, replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts import holding_back
 
 # An entry without an earlier version in its file is compared with this many facts that once had its text.
 SAME_TEXTS_MAX = 50

@@ -19,13 +19,13 @@ from cortex.documents.imports.document_matching import NewEntries
 from cortex.documents.imports.import_changes import ImportedChange
 from cortex.documents.imports.import_decisions import EntryJudge
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import facts
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, get_git_state
+from cortex.memory.ops.facts import replacing
 from cortex.memory.versions.versions import is_current
-from cortex.ops.facts import replacing
 from cortex.settings.project_detection import USER
 
 

@@ -36,15 +36,16 @@ from cortex.documents.imports.import_cortex4_votes import VotesImport
 from cortex.documents.imports.import_request import FileImported
 from cortex.documents.imports.import_screening import choose_format
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored import import_runs
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import CortexError
-from cortex.memory.changes import facts, import_runs, restored_facts
-from cortex.memory.changes.import_runs import ImportRun
+from cortex.memory.changes import facts, restored_facts
 from cortex.memory.facts import spellings
 from cortex.memory.model import RevisionContent
+from cortex.memory.ops.facts import holding_back, write_guard
+from cortex.memory.ops.facts.commands import FactsStored, ImportAdvanced
 from cortex.ops import fields, spelling
 from cortex.ops.consistency import has_reviewed_projects
-from cortex.ops.facts import holding_back, write_guard
-from cortex.ops.facts.commands import FactsStored, ImportAdvanced
 
 IMPORT_BATCH_BYTES = 4 << 20
 # Each earlier revision counts as at least this size, so that a batch with history stays within LEDGER_BATCH_MAX.

@@ -24,10 +24,10 @@ from cortex.documents.imports.import_request import FileImported, ImportFiles, I
 from cortex.documents.imports.memory_access import run_import
 from cortex.documents.imports.renamed_folders import build_folder_naming, refuse_second_names
 from cortex.errors import CortexError, Invalid, describe_invalid
+from cortex.memory.ops.facts.write_guard import is_device_owner, require_publisher
 from cortex.memory.projects import first_share, projects
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import is_device_owner, require_publisher
 from cortex.ops.operation import Access, Cli, Private, Remote, Serving, Steps, Terminal, operation
 
 __all__ = ["FileImported", "ImportFiles", "ImportReport", "Skipped", "import_files"]
@@ -95,7 +95,7 @@ def _note_first_shares(report: ImportReport, new_projects: set[str]) -> ImportRe
 
 
 async def _read_locally[R: Struct](ctx: Context, request: Request[R]) -> R:
-    from cortex.ops.facts.projects import ListProjects, list_projects  # few imports need it
+    from cortex.memory.ops.facts.projects import ListProjects, list_projects  # few imports need it
 
     reader = list_projects if isinstance(request, ListProjects) else documents.list_documents
     return cast("R", await reader.run(ctx, request))

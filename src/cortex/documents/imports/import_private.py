@@ -15,9 +15,9 @@ from cortex.documents.imports.import_request import FileImported, ImportFiles
 from cortex.documents.imports.import_reviews import ImportedReviews
 from cortex.documents.imports.import_task import ImportTask
 from cortex.memory.model import RevisionContent
+from cortex.memory.ops.export import private_labels
+from cortex.memory.ops.facts.write_guard import find_audience
 from cortex.ops.context import Context
-from cortex.ops.facts.write_guard import find_audience
-from cortex.ops.transfer import private_labels
 from cortex.settings.project_detection import USER
 
 _NO_API_KEY = "it is private, and an API key cannot store a private fact; import it on your own machine"

@@ -14,12 +14,12 @@ from cortex.ledger import carried_decisions
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory.facts import lookup
+from cortex.memory.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
+from cortex.memory.ops.review.files import open_files
 from cortex.ops import fields
-from cortex.ops.agents.persons import is_person
 from cortex.ops.context import Context
-from cortex.ops.review.carrying import DecidedFact, PlacedFact, carry_decisions
-from cortex.ops.review.files import open_files
 from cortex.settings.project_detection import USER
+from cortex.trust.ops.agents.persons import is_person
 
 _NOT_A_PERSON = "review decisions were not imported: that needs the database's owner or an admin API key"
 _MALFORMED = "some review decisions cannot be read, so their facts may come up for review again"

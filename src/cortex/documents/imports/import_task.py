@@ -24,17 +24,17 @@ from cortex.documents.imports.import_cortex4_votes import VotesImport
 from cortex.documents.imports.import_decisions import EntryJudge, UserDecisions, Verdict
 from cortex.documents.imports.import_request import FileImported, ImportFiles, Skipped
 from cortex.documents.imports.import_reviews import ImportedReviews
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.memory.changes.restored_facts import RestoredFact
-from cortex.memory.facts import file_parts
 from cortex.memory.model import RevisionContent
+from cortex.memory.ops.facts.write import NewFact, decide
 from cortex.memory.projects import project_aliases
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
-from cortex.ops.facts.write import NewFact, decide
 from cortex.ops.renamed import refuse_recreating
 from cortex.settings.project_detection import USER
 from cortex.settings.state_files import locate_shared_database

@@ -23,8 +23,8 @@ from cortex.documents.imports.import_file import import_file
 from cortex.documents.imports.import_request import FileImported, ImportFiles, report_unread
 from cortex.documents.imports.import_reviews import ImportedReviews
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import Corrupt, CortexError, Invalid, TooLarge
-from cortex.memory.changes.import_runs import ImportRun
 from cortex.ops.context import Context
 
 _NEEDS_USER = "it has no `user_id`, and PostgreSQL holds only users; give it one in the file"

@@ -10,8 +10,9 @@ from cortex.documents.entries import document_facts, statements
 from cortex.documents.formats import document_names
 from cortex.documents.formats.items import Item
 from cortex.documents.imports.import_task import EXPORT_KEYS, ImportTask
+from cortex.documents.stored import file_parts
 from cortex.memory.changes.facts import compute_duplicate_key
-from cortex.memory.facts import file_parts, lookup
+from cortex.memory.facts import lookup
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY
 from cortex.ops import fields

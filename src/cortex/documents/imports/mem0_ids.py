@@ -17,8 +17,8 @@ from cortex.documents.formats.dates import DateReader
 from cortex.documents.formats.items import Entry, Item, Skip, SkippedEntry
 from cortex.documents.formats.records.record_ids import IdentifiedItem
 from cortex.documents.imports.import_task import ImportTask
+from cortex.documents.stored import file_parts
 from cortex.memory.erasure import erased_users
-from cortex.memory.facts import file_parts
 
 DOCUMENT = "mem0"
 

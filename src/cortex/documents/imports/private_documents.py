@@ -13,8 +13,8 @@ from cortex.documents.imports.documents import (
 )
 from cortex.documents.imports.import_request import ImportFiles, ImportReport
 from cortex.errors import Invalid
-from cortex.ops.private.files import BothFiles
-from cortex.ops.private.routes import route_by_project
+from cortex.memory.ops.private.files import BothFiles
+from cortex.memory.ops.private.routes import route_by_project
 
 
 async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
@@ -25,7 +25,7 @@ async def import_files(both: BothFiles, request: ImportFiles) -> ImportReport:
     if request.private:
         both = replace(both, ctx=replace(both.ctx, shared_settings=both.settings))
         if both.is_remote and not request.dry_run:
-            from cortex.ops.erasure.received import check_shares  # imported late for fast start-up
+            from cortex.memory.ops.erasure.received import check_shares  # imported late for fast start-up
 
             await check_shares(both.ctx, both.shared)
         return await both.private(request)

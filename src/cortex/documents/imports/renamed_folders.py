@@ -50,7 +50,7 @@ async def refuse_second_names(call: Run, request: ImportFiles, naming: NamingCon
     roots = await asyncio.to_thread(_find_prefixed_roots, request.paths, naming)
     if not roots:
         return
-    from cortex.ops.facts.projects import ListProjects  # few imports need it
+    from cortex.memory.ops.facts.projects import ListProjects  # few imports need it
 
     try:
         renames = (await call(ListProjects(renamed=True))).renames

@@ -4,9 +4,9 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.memory.changes import restored_facts
+from cortex.memory.ops.facts import holding_back
 from cortex.memory.projects import projects
 from cortex.ops.context import Context
-from cortex.ops.facts import holding_back
 
 _RENAMES = (
     "SELECT subject, project FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename'"

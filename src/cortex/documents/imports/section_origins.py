@@ -32,8 +32,8 @@ from cortex.memory.facts import lookup
 from cortex.memory.gate import unvouched
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import GIT_META_KEY, Fact, RevisionContent, get_git_state
+from cortex.memory.ops.facts import replacing
 from cortex.ops import consistency, fields
-from cortex.ops.facts import replacing
 
 # The `meta` keys that readers set, and that the facts of earlier versions lack.
 COMPLETED_META = (rule_scopes.META_KEY, RECORD_META_KEY)

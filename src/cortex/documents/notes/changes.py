@@ -24,8 +24,8 @@ from cortex.errors import CortexError
 from cortex.ledger.mark_entries import RESTATED
 from cortex.memory.facts import lookup
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.sessions import captured
-from cortex.memory.sessions.captured import ORIGIN_KEY
+from cortex.sessions.kept import captured
+from cortex.sessions.kept.captured import ORIGIN_KEY
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -205,7 +205,7 @@ class _NoteMatcher:
 
     def _describe(self, stored: StoredNote) -> rule.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
-        from cortex.memory.facts import entry_marks  # most hooks find no changed note
+        from cortex.documents.stored import entry_marks  # most hooks find no changed note
         from cortex.memory.versions import histories
 
         tx = self._tx

@@ -47,9 +47,9 @@ class ForgottenNotes(ExitStack):
         if not any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in self._databases):
             return None
         # These are slow to import, and most memories have forgotten nothing.
+        from cortex.documents.stored import file_parts
         from cortex.ledger.node_key import NodeKey
         from cortex.memory.erasure import forgotten_lines
-        from cortex.memory.facts import file_parts
 
         secret = file_parts.derive_secret(NodeKey(self._settings.node_key_path))
         lines = forgotten_lines.ForgottenLines(secret or b"", times.now())

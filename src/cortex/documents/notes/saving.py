@@ -13,11 +13,11 @@ from cortex.documents.notes.changes import FolderChanges, NoteChange, NoteOrigin
 from cortex.errors import Conflict, Invalid, NotFound, TooLarge
 from cortex.memory.erasure import forgotten_lines
 from cortex.memory.model import Fact
-from cortex.memory.sessions import captured
+from cortex.memory.ops.facts.write import NewFact, ReviseFact, revise
+from cortex.memory.ops.private import capturing
 from cortex.ops.context import Context
-from cortex.ops.facts.write import NewFact, ReviseFact, revise
 from cortex.ops.operation import Instant
-from cortex.ops.private import capturing
+from cortex.sessions.kept import captured
 from cortex.settings.project_detection import USER
 
 

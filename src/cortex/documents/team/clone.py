@@ -8,6 +8,7 @@ from typing import NamedTuple
 from cortex.documents import git_origins
 from cortex.documents.formats import conflict_copies
 from cortex.documents.formats.items import sanitize_label
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.team import files
 from cortex.documents.team.files import TEAM_BYTES_MAX, TEAM_FILES_MAX, TeamFile
 from cortex.documents.team.model import TeamVersion
@@ -15,7 +16,6 @@ from cortex.documents.watchlist import checkouts
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge, Unavailable
 from cortex.git import git_layout
 from cortex.git.program import Git
-from cortex.memory.facts.team import TEAM_FOLDER
 from cortex.settings import known_folders, project_detection
 
 _REGULAR_FILES = ("100644", "100755")

@@ -12,10 +12,10 @@ from cortex.base import limits, times
 from cortex.documents.formats import decoding
 from cortex.documents.formats.items import Item, Skip, check_text_item, sanitize_label
 from cortex.documents.formats.notes import front_matter
+from cortex.documents.stored.team import FILE_FIELDS, TEAM_FOLDER, compute_sum, normalize_text
 from cortex.errors import Invalid, TooLarge
-from cortex.memory.facts.team import FILE_FIELDS, TEAM_FOLDER, compute_sum, normalize_text
 from cortex.memory.model import Confidence, Fact
-from cortex.memory.sessions import captured, kept_sessions
+from cortex.sessions.kept import captured, kept_sessions
 
 TEAM_FILE_BYTES_MAX = 64 << 10
 TEAM_FILES_MAX = 2_000

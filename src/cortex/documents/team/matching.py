@@ -8,10 +8,11 @@ from typing import Any, Literal
 from cortex.db.connect import Tx
 from cortex.documents.entries import rule
 from cortex.documents.entries.pairing import Pairing
+from cortex.documents.stored import entry_marks, team
 from cortex.documents.team.files import TeamFile, compute_sums, describe_fact
 from cortex.documents.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
-from cortex.memory.facts import entry_marks, lookup, team
+from cortex.memory.facts import lookup
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.gate.unvouched import APART

@@ -7,8 +7,8 @@ from msgspec import Meta, Struct
 
 from cortex.base import limits
 from cortex.base.result import Result
+from cortex.documents.stored.team import FILE_FIELDS, META_KEY
 from cortex.documents.team.files import TEAM_FILES_MAX, FileId, FilePath, TeamFile
-from cortex.memory.facts.team import FILE_FIELDS, META_KEY
 from cortex.memory.model import Fact
 from cortex.ops import fields
 from cortex.ops.operation import Request

@@ -6,6 +6,7 @@ from cortex.base import times
 from cortex.db.connect import Tx
 from cortex.documents.entries import versions
 from cortex.documents.imports.import_changes import ImportedChange
+from cortex.documents.stored import team
 from cortex.documents.team import matching
 from cortex.documents.team.model import (
     LinkTeamFiles,
@@ -19,25 +20,25 @@ from cortex.documents.team.model import (
 from cortex.documents.team.planning import TeamPlan
 from cortex.errors import Forbidden, NotFound, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.memory.admission import proposals
 from cortex.memory.changes import facts
-from cortex.memory.facts import lookup, team
+from cortex.memory.facts import lookup
 from cortex.memory.gate.filters import build_system_filters
 from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact, is_resolved_false
-from cortex.memory.sessions import captured
+from cortex.memory.ops.facts import replacing
+from cortex.memory.ops.facts.write_guard import may_publish, note_first_shares, require_publisher
+from cortex.memory.ops.private.files import BothFiles
 from cortex.memory.state_records import ASSESSMENTS
 from cortex.memory.versions import replacements
 from cortex.ops import fields
 from cortex.ops.context import Context
-from cortex.ops.facts import replacing
-from cortex.ops.facts.write_guard import may_publish, note_first_shares, require_publisher
 from cortex.ops.journal import Command
 from cortex.ops.operation import Access, Order, Private, Serving, Steps, operation
-from cortex.ops.private.files import BothFiles
+from cortex.sessions.kept import captured
 from cortex.settings.project_detection import USER
+from cortex.trust.admission import proposals
 
 
 class TeamFilesLinked(Command[None], frozen=True, kw_only=True, tag="team_files_linked"):

@@ -13,12 +13,12 @@ from functools import cache, partial
 from msgspec import structs
 
 from cortex.documents import git_origins
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.team import clone, files
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.model import TEAM_RENAMES_MAX, TextOrigin
 from cortex.errors import CortexError, Unavailable
 from cortex.git.program import Git
-from cortex.memory.facts.team import TEAM_FOLDER
 
 # Texts that are older than this many changes of the team files have an unknown author.
 TEAM_COMMITS_MAX = 20_000

@@ -11,20 +11,20 @@ from cortex.db.connect import Tx, query_value
 from cortex.documents.entries import rule, versions
 from cortex.documents.formats.items import sanitize_label
 from cortex.documents.imports.import_changes import ImportedChange
+from cortex.documents.stored import team
+from cortex.documents.stored.team import FILE_FIELDS
 from cortex.documents.team import files, matching
 from cortex.documents.team.files import TeamFile
 from cortex.documents.team.matching import FileGroup, LinkedFact
 from cortex.documents.team.model import TeamFileState, TextOrigin, UpdateTeamMemory
 from cortex.errors import CortexError
-from cortex.memory.facts import team
-from cortex.memory.facts.team import FILE_FIELDS
 from cortex.memory.model import Fact, RevisionContent
-from cortex.memory.sessions import captured
+from cortex.memory.ops.facts import holding_back, replacing
+from cortex.memory.ops.facts.write import NewFact, decide
 from cortex.memory.versions import replacements, slots
 from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
-from cortex.ops.facts import holding_back, replacing
-from cortex.ops.facts.write import NewFact, decide
+from cortex.sessions.kept import captured
 
 _ERASED_UNSEEN = (
     "SELECT 1 FROM fact WHERE id = ?1 AND erased_at IS NOT NULL"

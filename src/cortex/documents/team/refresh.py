@@ -8,6 +8,7 @@ from typing import Any, Literal
 
 from msgspec import structs
 
+from cortex.documents.stored.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.documents.team import clone, ordering, origins
 from cortex.documents.team.clone import ReviewedBranch, TeamRemote
 from cortex.documents.team.files import TEAM_FILES_MAX
@@ -23,7 +24,6 @@ from cortex.documents.watchlist import checkouts
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
 from cortex.errors import Conflict, RevisionConflict, Unavailable
 from cortex.git.program import Git
-from cortex.memory.facts.team import TEAM_FOLDER, compute_sum, normalize_text
 from cortex.ops.operation import Request
 
 Call = Callable[[Request[Any]], Awaitable[Any]]

@@ -14,20 +14,20 @@ from cortex.base.sensitive import personal
 from cortex.base.system import files as disk
 from cortex.db.connect import connect
 from cortex.documents.formats import conflict_copies
+from cortex.documents.stored.team import HISTORY_NOTE, TEAM_FOLDER, normalize_text
 from cortex.documents.team import files
 from cortex.documents.team.files import TEAM_FILE_BYTES_MAX, TEAM_FILES_MAX, TeamFile
 from cortex.documents.team.model import LinkTeamFiles, ReadTeamMemory, TeamLink, read_state
 from cortex.errors import Conflict, CortexError, Forbidden, NotFound, Unavailable
 from cortex.git.program import Git
 from cortex.memory.facts import lookup
-from cortex.memory.facts.team import HISTORY_NOTE, TEAM_FOLDER, normalize_text
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import is_resolved_false
+from cortex.memory.ops.facts.read import FactView, ShowFact
 from cortex.memory.recall import ranks
-from cortex.memory.sessions import captured
 from cortex.ops import refuse_secrets
-from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.operation import Request
+from cortex.sessions.kept import captured
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 

@@ -8,13 +8,13 @@ import re
 from msgspec import Struct, structs
 
 from cortex.errors import CortexError
+from cortex.memory.ops.facts.read import FactView
 from cortex.memory.projects import projects
 from cortex.ops import refuse_secrets
-from cortex.ops.facts.read import FactView
-from cortex.ops.votes.ballots import CountedVote, CountedVotes
-from cortex.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.settings import Settings
-from cortex.votes import standing
+from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
+from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
+from cortex.trust.votes import standing
 
 # The commands that need the admin key.
 _COMMANDS = re.compile(r"`cortex (?:agent|admin|resolve|vote-ledger (?:init|policy|confirm-clock|accept))\b")

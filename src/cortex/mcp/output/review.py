@@ -6,7 +6,13 @@ from cortex.memory.facts.shortening import quote_within_chars
 from cortex.memory.gate import labels, scopes
 from cortex.memory.gate.browsing import locate_in_file
 from cortex.memory.model import Fact
-from cortex.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, WHY_NOT_IN_BULK, ReviewItem, ReviewOutcome, ReviewQueue
+from cortex.memory.ops.review.model import (
+    NO_ITEMS_BUT_INCOMPLETE,
+    WHY_NOT_IN_BULK,
+    ReviewItem,
+    ReviewOutcome,
+    ReviewQueue,
+)
 
 _CHARS_MAX = 400
 

@@ -26,16 +26,16 @@ from cortex.memory.model import (
     describe_key_change,
     is_resolved_false,
 )
+from cortex.memory.ops.facts.pin import PinResult
+from cortex.memory.ops.facts.read import FactHistory, FactPage, FactView
+from cortex.memory.ops.facts.write import StoredFacts
+from cortex.memory.ops.search.search import SearchResult
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.fact_lines import INTRODUCTION, NO_DEFAULTS, format_facts, format_line, format_objection
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.memory.sessions.opened import EXPIRED_ORDERS
-from cortex.memory.sessions.session_turns import omit_turn_ids
 from cortex.memory.versions.replacements import read_link, strip_links
-from cortex.ops.facts.pin import PinResult
-from cortex.ops.facts.read import FactHistory, FactPage, FactView
-from cortex.ops.facts.write import StoredFacts
-from cortex.ops.search.search import SearchResult
+from cortex.sessions.kept import kept_sessions, turns
+from cortex.sessions.kept.opened import EXPIRED_ORDERS
+from cortex.sessions.kept.session_turns import omit_turn_ids
 
 # Ids, times, hashes and single words, which need no quotes because they cannot be read as a sentence.
 _PLAIN = re.compile(r"[A-Za-z0-9_.:+/=@-]{1,96}")

@@ -10,15 +10,15 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label, quote
 from cortex.memory.recall.fact_lines import format_age
-from cortex.ops.agents.agents import AgentList, AgentSummary
-from cortex.ops.verification import lines as report_lines
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.votes import last_resolution, lines
-from cortex.ops.votes.ballots import CountedVote, CountedVotes
-from cortex.ops.votes.fact_votes import FactVotes, ShownVote
-from cortex.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
-from cortex.ops.votes.last_resolution import WORDS, AdminResolution
-from cortex.ops.votes.tally import Tally
+from cortex.trust.ops.agents.agents import AgentList, AgentSummary
+from cortex.trust.ops.verification import lines as report_lines
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.votes import last_resolution, lines
+from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
+from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
+from cortex.trust.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
+from cortex.trust.ops.votes.last_resolution import WORDS, AdminResolution
+from cortex.trust.ops.votes.tally import Tally
 
 
 def format_response(response: object, now: datetime) -> list[str]:

@@ -23,13 +23,13 @@ from cortex.mcp.lists import list_offered_presets
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
-from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.ops.permissions import Permissions
 from cortex.server.authentication import Authenticator
 from cortex.server.headers import AGENT, FOLDER, PROJECT, check_protocol, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.project_detection import check_name
 from cortex.settings.value_types import RawSetting
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
 
 # The limit on open connections and sessions, and the interval between checks for revoked keys.
 MCP_SESSIONS_MAX = 1_000

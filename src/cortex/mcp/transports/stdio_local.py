@@ -17,7 +17,7 @@ from cortex.mcp.project import ProjectResolver
 from cortex.mcp.session import ClientSession, LazyApp, make_owner_identifier
 from cortex.mcp.transports.descriptors import LineSource
 from cortex.mcp.transports.stdio_lines import Transport
-from cortex.retrieval.embed.choose import share_resident_model
+from cortex.memory.embed.choose import share_resident_model
 from cortex.settings import Settings
 
 

@@ -26,12 +26,12 @@ from cortex.memory.facts import change_versions
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.gate.states import IS_NOT_REWOUND
 from cortex.memory.graph import tables
+from cortex.memory.index import small_projects, vector_store
 from cortex.memory.search import passages
-from cortex.memory.sessions import kept_sessions, session_turns
-from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
-from cortex.retrieval.index import small_projects, vector_store
+from cortex.sessions.kept import kept_sessions, session_turns
+from cortex.sessions.kept.turns import IS_NO_TURN
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10

@@ -9,7 +9,7 @@ from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.embedder import Vectors
+    from cortex.memory.embed.embedder import Vectors
 
 
 class TextSpan(Struct, frozen=True):
@@ -73,6 +73,6 @@ def _quantise(vectors: dict[str, Vectors]) -> dict[str, tuple[float, bytes]]:
         return {}
     import numpy as np  # slow to import
 
-    from cortex.retrieval.index.vector_segments import quantise
+    from cortex.memory.index.vector_segments import quantise
 
     return dict(zip(vectors, quantise(np.stack(list(vectors.values()))), strict=True))

@@ -13,12 +13,12 @@ from cortex.base.system import blocking, forks
 from cortex.base.system.circuit_breaker import Breaker
 from cortex.errors import CortexError, Unavailable
 from cortex.memory.background.bounded_call import call_with_timeout
-from cortex.retrieval.embed import choose
+from cortex.memory.embed import choose
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.retrieval.embed.batches import BatchEmbedder
-    from cortex.retrieval.embed.embedder import Embedder, Vectors
+    from cortex.memory.embed.batches import BatchEmbedder
+    from cortex.memory.embed.embedder import Embedder, Vectors
 
 QUERY_VECTORS_MAX = 512
 QUERY_REMEMBERED_CHARS_MAX = 2_000
@@ -105,7 +105,7 @@ class EmbedderHandle:
 
     @cached_property
     def _batches(self) -> BatchEmbedder[Vectors]:
-        from cortex.retrieval.embed.batches import BatchEmbedder  # most commands embed no documents
+        from cortex.memory.embed.batches import BatchEmbedder  # most commands embed no documents
 
         return BatchEmbedder(self._call_embedder, self.prefixes.document)
 
@@ -134,7 +134,7 @@ class EmbedderHandle:
         # A child would inherit a half-loaded model, or the locks that the model holds.
         with forks.GATE.delay_fork() if self._in_process else nullcontext():
             embedder = self._open_embedder()
-            from cortex.retrieval.embed.embedder import embed_texts  # it loads NumPy
+            from cortex.memory.embed.embedder import embed_texts  # it loads NumPy
 
             started = time.perf_counter()
             with tracing.start_span("embedder.embed", texts=len(texts)):
@@ -227,6 +227,6 @@ class EmbedderHandle:
 
 
 def _check_name(embedder: Embedder) -> str:
-    from cortex.retrieval.embed.embedder import check_name  # it loads NumPy
+    from cortex.memory.embed.embedder import check_name  # it loads NumPy
 
     return check_name(embedder)

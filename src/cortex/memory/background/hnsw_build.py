@@ -9,10 +9,10 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
 from cortex.memory.background.worker import Worker
-from cortex.retrieval.index import hnsw
+from cortex.memory.index import hnsw
 
 if TYPE_CHECKING:
-    from cortex.retrieval.index.vector_index import VectorIndex
+    from cortex.memory.index.vector_index import VectorIndex
 
 # The pause after a build. Forgetting a fact deletes the graphs, so without a pause rebuilds could be constant.
 SIDECAR_PAUSE_SECONDS = 600

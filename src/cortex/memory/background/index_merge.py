@@ -11,7 +11,7 @@ from typing import Any
 from cortex.base.system.file_lock import try_optional_lock
 from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
-from cortex.retrieval.index.full_text import FACTS, WINDOWS
+from cortex.memory.index.full_text import FACTS, WINDOWS
 
 MERGE_FROM_ROWS = 20_000
 # A merge is due once this many pages, and this share of all pages, are outside the largest segment.

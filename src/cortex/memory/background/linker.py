@@ -18,7 +18,7 @@ from cortex.memory.updates import progress, tables
 from cortex.memory.updates.weights import LINKS, WORDS
 
 if TYPE_CHECKING:
-    from cortex.retrieval.index.vector_index import VectorIndex
+    from cortex.memory.index.vector_index import VectorIndex
 
 # The number of facts per round when linking by vectors, by words, or provisionally (before embedding).
 ROUND_FACTS = 256
@@ -201,7 +201,7 @@ class Linker:
         def open_index() -> VectorIndex:
             if model == self._embedder.name:
                 return self._open_index()
-            from cortex.retrieval.index.vector_index import VectorIndex  # it loads NumPy
+            from cortex.memory.index.vector_index import VectorIndex  # it loads NumPy
 
             return VectorIndex(model)  # the stored vectors come from a model that this process does not use
 

@@ -25,16 +25,16 @@ from cortex.memory.background.hnsw_build import HnswBuilder
 from cortex.memory.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
 from cortex.memory.background.linker import Linker
 from cortex.memory.background.worker import Worker, has_few_cores
+from cortex.memory.embed import choose, model_files
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.index import hnsw, vector_store
+from cortex.memory.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.memory.search.reranking import ScoreTexts
 from cortex.memory.updates import progress as link_progress
-from cortex.retrieval.embed import choose, model_files
-from cortex.retrieval.index import hnsw, vector_store
-from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.retrieval.index.vector_index import VectorIndex
+    from cortex.memory.index.vector_index import VectorIndex
 
 EXTRACT_BEFORE_READ_SECONDS = 5
 # A round costs as much as a store, so the indexing thread rests after it has caught up. Without an embedder it can rest
@@ -393,7 +393,7 @@ class SemanticIndex:
             name = self.embedder.name
             assert name is not None, "a working embedder has a name"
             if self._index is None:
-                from cortex.retrieval.index.vector_index import VectorIndex  # it loads NumPy
+                from cortex.memory.index.vector_index import VectorIndex  # it loads NumPy
 
                 graphs = hnsw.Sidecars(self._database.path, self._sidecar_from)
                 self._index = VectorIndex(name, graphs)
@@ -515,7 +515,7 @@ class SemanticIndex:
         self._may_have_gaps = bool(due)
         if not due:
             return 0
-        from cortex.retrieval.index.vector_segments import pack_segment  # it loads NumPy
+        from cortex.memory.index.vector_segments import pack_segment  # it loads NumPy
 
         packed = await self._database.write(lambda tx: pack_segment(tx, name, damaged))
         if self._index is not None:

@@ -11,8 +11,8 @@ from cortex.memory.changes import facts
 from cortex.memory.erasure import mentions
 from cortex.memory.facts import lookup
 from cortex.memory.gate.filters import Filters
+from cortex.memory.index import vector_store
 from cortex.memory.search import dialogue_windows
-from cortex.retrieval.index import vector_store
 
 
 def select_facts(

@@ -9,12 +9,12 @@ from typing import Any
 
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.graph import tables
+from cortex.memory.index import full_text, vector_store
 from cortex.memory.model import RevisionContent
 from cortex.memory.search import dialogue_windows, near_duplicates
-from cortex.memory.sessions import captured
-from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates import tables as updates
-from cortex.retrieval.index import full_text, vector_store
+from cortex.sessions.kept import captured
+from cortex.sessions.kept.turns import IS_NO_TURN
 
 # Rebuild the full-text index if more than one in N revisions moves. Removing one text from the index costs as much as
 # inserting N texts.

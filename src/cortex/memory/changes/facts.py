@@ -18,11 +18,11 @@ from cortex.memory.changes import derived_data
 from cortex.memory.facts import change_versions, lookup
 from cortex.memory.gate import audience, unvouched
 from cortex.memory.gate.time_view import TimeView, clamp_clock_step, compute_effective_now
+from cortex.memory.index import full_text
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact, RevisionContent, get_fact_fields, get_git_state
 from cortex.memory.projects import projects
 from cortex.memory.search import near_duplicates
-from cortex.memory.sessions import captured
-from cortex.retrieval.index import full_text
+from cortex.sessions.kept import captured
 
 # After this many revisions, lookup keys move from the small indexes of recent rows into the main indexes.
 SETTLED_TOGETHER = 2_000

@@ -6,8 +6,8 @@ from cortex.db.connect import Tx, query_integer
 from cortex.errors import TooLarge
 from cortex.memory.changes import derived_data, facts
 from cortex.memory.facts import change_versions
+from cortex.memory.index import vector_store
 from cortex.memory.projects import projects
-from cortex.retrieval.index import vector_store
 
 # The maximum number of revisions that a merge may move.
 JOINED_REVISIONS_MAX = 10_000

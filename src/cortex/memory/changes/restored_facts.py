@@ -14,11 +14,12 @@ from msgspec import structs
 
 from cortex.base import ids
 from cortex.db.connect import Tx
+from cortex.documents.stored import file_parts
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
 from cortex.memory.changes import bulk_insert, facts
-from cortex.memory.facts import file_parts, lookup, marks, pins
+from cortex.memory.facts import lookup, marks, pins
 from cortex.memory.model import Fact, RevisionContent
 
 _ENDING_DIGITS = 12

@@ -9,19 +9,20 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.file_parts import FilePart
 from cortex.memory.erasure.forgotten_lines import list_phrases
-from cortex.memory.facts import file_parts, lookup, text_lines
+from cortex.memory.facts import lookup, text_lines
 from cortex.memory.facts.application_data import PROGRESS_TYPE
-from cortex.memory.facts.file_parts import FilePart
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Words
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.time_view import compute_effective_now
-from cortex.memory.learned.messages import list_learned_ids, omit_kept
+from cortex.memory.index import full_text, small_projects
 from cortex.memory.projects import projects
-from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.state_records import FACT_ORIGINS
 from cortex.memory.versions import histories, moves, slots, versions
-from cortex.retrieval.index import full_text, small_projects
+from cortex.sessions.kept import kept_sessions, turns
+from cortex.sessions.learned.messages import list_learned_ids, omit_kept
 
 # With more phrases than this, one pass over all facts is faster than the full-text index.
 _SEARCHED_PHRASES_MAX = 200

@@ -27,24 +27,25 @@ from cortex.base import times
 from cortex.base.sentences import split_sentences
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
+from cortex.documents.stored import file_parts, team
+from cortex.documents.stored.file_parts import FilePart, hash_words
 from cortex.ledger.mark_entries import HELD_BACK, SOURCE_ERASED
 from cortex.memory.erasure import record_values
 from cortex.memory.erasure.erasure import is_forgotten
 from cortex.memory.erasure.forgotten_phrases import QUOTE_OPENING_WORDS, KeyedLines
-from cortex.memory.facts import file_parts, lookup, team, text_lines
+from cortex.memory.facts import lookup, text_lines
 from cortex.memory.facts.application_data import MESSAGE_ID
-from cortex.memory.facts.file_parts import FilePart, hash_words
 from cortex.memory.facts.marks import was_marked
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, Line, Words
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.messages import LEARNED_FROM, WITH_MESSAGE
+from cortex.memory.index import full_text
 from cortex.memory.messages.rules import identify_message
 from cortex.memory.model import PROPOSAL_KEY, Fact, RevisionContent
 from cortex.memory.projects import projects
-from cortex.memory.sessions import captured
-from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.versions import histories, slots
-from cortex.retrieval.index import full_text
+from cortex.sessions.kept import captured
+from cortex.sessions.kept.turns import IS_NO_TURN
+from cortex.sessions.learned.messages import LEARNED_FROM, WITH_MESSAGE
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:

@@ -17,9 +17,9 @@ from itertools import accumulate
 from typing import Any, NamedTuple
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.memory.facts.file_parts import hash_words
+from cortex.documents.stored.file_parts import hash_words
 from cortex.memory.facts.text_lines import PHRASE_WORDS_MAX, PHRASE_WORDS_MIN, UNSPACED, Words, split_words
-from cortex.memory.sessions.kept_sessions import FORGOTTEN
+from cortex.sessions.kept.kept_sessions import FORGOTTEN
 
 _SALT_BYTES = 8
 # The hash of a quote's opening has up to this many words.

@@ -11,7 +11,7 @@ from cortex.db.connect import Tx
 from cortex.memory.erasure.forgotten_phrases import GENERATED
 from cortex.memory.facts import spellings
 from cortex.memory.model import KNOWN_TYPES
-from cortex.memory.sessions import captured, kept_sessions, turns
+from cortex.sessions.kept import captured, kept_sessions, turns
 
 _OWN_KEY_PREFIX = "cortex."
 _OWN_KEYS = (captured.ORIGIN_KEY, captured.SESSION_KEY)

@@ -28,7 +28,7 @@ from cortex.ledger.mark_entries import (
 )
 from cortex.memory.projects import project_aliases
 from cortex.memory.projects.projects import ProjectRename
-from cortex.memory.sessions.kept_sessions import make_session_key
+from cortex.sessions.kept.kept_sessions import make_session_key
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 

@@ -8,7 +8,7 @@ from cortex.db.backup import UNSCRUBBED
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.projects.projects import IN_USE
-from cortex.memory.sessions.turns import IS_NO_TURN
+from cortex.sessions.kept.turns import IS_NO_TURN
 
 
 class Counts(Struct, frozen=True, kw_only=True):

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from typing import Any
 
 from cortex.db.connect import Tx, query_integer
-from cortex.retrieval.index import full_text, languages
+from cortex.memory.index import full_text, languages
 
 SAMPLE_FACTS = 200
 SAMPLE_CHARS = 300

@@ -34,7 +34,7 @@ from cortex.memory.model import (
     Objection,
     get_git_state,
 )
-from cortex.votes import tally
+from cortex.trust.votes import tally
 
 OBJECTION_CHARS_MAX = 200
 NEARBY_CHARS_MAX = 160
@@ -132,7 +132,7 @@ def decode_row(row: tuple[Any, ...], *, credits_git: bool = True) -> dict[str, A
             marks = [labels.make_label("unshared edit", ending)]
         author = None
         if TEAM_META_KEY in fields["meta"]:
-            from cortex.memory.facts import team  # most memories have no team facts
+            from cortex.documents.stored import team  # most memories have no team facts
 
             marks = team.list_labels(fields["content"], fields["meta"])
             author = team.find_author(fields["content"], fields["meta"])

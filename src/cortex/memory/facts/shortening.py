@@ -13,7 +13,7 @@ from cortex.base.excerpts import GAP, ExcerptSource, Focus
 from cortex.base.quoting import quote_lines
 from cortex.memory.model import Fact, read_record_part
 from cortex.memory.recall import ranks, sent_parts
-from cortex.memory.sessions import session_turns
+from cortex.sessions.kept import session_turns
 
 _TITLE_CHARS_MAX = 1_000
 _CHARS_PER_TOKEN_MAX = 5

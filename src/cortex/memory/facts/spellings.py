@@ -7,14 +7,14 @@ from typing import Any
 
 from cortex.base import letter_case
 from cortex.db.connect import Tx, query_value
-from cortex.memory.admission import policy
 from cortex.memory.facts.application_data import IS_ADAPTER_PROJECT
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
+from cortex.memory.index import full_text, small_projects
 from cortex.memory.items.names import respell_path
 from cortex.memory.projects import projects
-from cortex.memory.sessions import captured
-from cortex.retrieval.index import full_text, small_projects
+from cortex.sessions.kept import captured
 from cortex.settings.project_detection import USER
+from cortex.trust.admission import policy
 
 # Tags have no index of their own. This many of the latest facts that have a tag's words in a tag or key are examined.
 TAG_ROWS_MAX = 50

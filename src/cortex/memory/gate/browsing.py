@@ -12,16 +12,17 @@ import msgspec
 from cortex.base import rule_scopes, times
 from cortex.base.letter_case import fold_case
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.section_order import StoredSection, order_sections
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
-from cortex.memory.facts import change_order, file_parts, lookup, pins
-from cortex.memory.facts.section_order import StoredSection, order_sections
+from cortex.memory.facts import change_order, lookup, pins
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.pages import IS_RETRACTED
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index import full_text
 from cortex.memory.model import TEAM_META_KEY, Fact
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.retrieval.index import full_text
+from cortex.sessions.kept import kept_sessions, turns
 
 # Staleness is tested outside SQL, which is slow. The Facts page counts this many stale facts in each database.
 STALE_COUNTED_MAX = 500

@@ -17,7 +17,7 @@ from cortex.memory.gate.tally_sql import SAME_STATEMENT, select_tally
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
-from cortex.memory.sessions import kept_sessions
+from cortex.sessions.kept import kept_sessions
 
 if TYPE_CHECKING:
     from cortex.memory.gate.meta_filter import MetaFilter

@@ -13,9 +13,9 @@ from msgspec import structs
 from cortex.base.project_patterns import match_globs, to_glob
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory.admission import policy
 from cortex.memory.projects import projects
 from cortex.memory.state_records import HUB_INFO, IncludeRule
+from cortex.trust.admission import policy
 
 _RENAMES = (
     "SELECT ts, subject, project FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename' AND ts >= ?"

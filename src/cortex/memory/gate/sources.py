@@ -92,7 +92,7 @@ def withhold_reasons(sources: Sequence[FactSource], facts: list[Fact]) -> list[F
     databases = [tx for tx, filters in sources if filters.reader.is_reviewed_briefing]
     if not databases:
         return facts
-    from cortex.memory.admission import disputes  # most databases have no reviewed project
+    from cortex.trust.admission import disputes  # most databases have no reviewed project
 
     return disputes.withhold_reasons(databases, facts)
 

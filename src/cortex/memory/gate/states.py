@@ -10,7 +10,7 @@ from cortex.memory.gate import audience
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.unvouched import build_apart_sql
 from cortex.memory.model import PUBLISHER_KEY
-from cortex.memory.sessions import turns
+from cortex.sessions.kept import turns
 
 # told: an agent gets the fact without asking for it, as in a briefing or with a prompt.
 # asked: a search, or another question about the facts.
@@ -132,6 +132,6 @@ def _build_condition(state: Withheld, traits: DatabaseTraits, *, is_owner: bool)
 
 
 def _get_disputed_sql(traits: DatabaseTraits) -> str:
-    from cortex.memory.admission import disputes  # most databases have no votes
+    from cortex.trust.admission import disputes  # most databases have no votes
 
     return disputes.IS_DISPUTED if traits.may_be_reviewed else disputes.IS_DISPUTED_IF_OPEN

@@ -1,6 +1,6 @@
 """SQL for a revision's vote tally. It reads the local vote ledger, or on a device the copy of the hub's tallies."""
 
-from cortex.votes.tally import LINEAR_DISPUTED, LINEAR_START
+from cortex.trust.votes.tally import LINEAR_DISPUTED, LINEAR_START
 
 # Matches the revisions (aliased `same`) that make the same statement as `r`. A revision that only ends or reopens a
 # replaced fact reuses the previous salt. It inherits that revision's author and votes, unless it extends the validity.

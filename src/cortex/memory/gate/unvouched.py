@@ -22,7 +22,7 @@ def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
 def build_apart_sql(*, may_be_reviewed: bool) -> str:
     if not may_be_reviewed:
         return APART
-    from cortex.memory.admission import support  # most databases have no reviewed project
+    from cortex.trust.admission import support  # most databases have no reviewed project
 
     return f"({APART} AND NOT {support.IS_SUPPORTED})"
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from cortex.base import fences
 from cortex.memory.graph import name_patterns, word_lists
-from cortex.memory.sessions import kept_sessions
+from cortex.sessions.kept import kept_sessions
 
 # Writing systems that do not use spaces, and their punctuation.
 _UNSPACED = (

@@ -13,8 +13,8 @@ import msgspec
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory.model import Fact
-from cortex.memory.sessions import captured
-from cortex.memory.sessions.turns import IS_NO_TURN
+from cortex.sessions.kept import captured
+from cortex.sessions.kept.turns import IS_NO_TURN
 
 if TYPE_CHECKING:
     from cortex.memory.graph.extract import Extracted, Mentioned

@@ -12,10 +12,10 @@ from cortex.memory.facts.application_data import MESSAGE_ID, MESSAGE_TYPE
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.messages import KEPT_FROM, LEARNED_FROM, omit_kept
 from cortex.memory.messages.rules import ROLES, SENT_AT, digest_thread
 from cortex.memory.model import Fact
 from cortex.memory.versions import replacements
+from cortex.sessions.learned.messages import KEPT_FROM, LEARNED_FROM, omit_kept
 
 _IN_PROJECT = "r.project_id = (SELECT id FROM project WHERE name = :project)"
 _MESSAGE_ID = f"""r.meta ->> '$."{MESSAGE_ID}"'"""

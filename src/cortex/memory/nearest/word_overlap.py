@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 
 from cortex.db.connect import Tx
+from cortex.memory.index import full_text, shared_words, small_projects, unspaced
+from cortex.memory.index.stemming import stem_word
+from cortex.memory.index.vector_query import VectorFilter
 from cortex.memory.nearest import subjects
-from cortex.retrieval.index import full_text, shared_words, small_projects, unspaced
-from cortex.retrieval.index.stemming import stem_word
-from cortex.retrieval.index.vector_query import VectorFilter
 
 # Only the start of a text is compared.
 COMPARED_CHARS = 600

@@ -1,7 +1,7 @@
 """Words that say little about a prompt's subject. Word frequencies cannot identify them in a small database."""
 
-from cortex.retrieval.index import full_text
-from cortex.retrieval.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
+from cortex.memory.index import full_text
+from cortex.memory.index.languages import DUTCH, FRENCH, GERMAN, ITALIAN, PORTUGUESE, RUSSIAN, SPANISH
 
 
 def _split(text: str) -> frozenset[str]:

@@ -12,13 +12,13 @@ from msgspec import Struct, structs
 
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index import small_search
+from cortex.memory.index.vector_query import PASSAGE, VectorHit, VectorSearch
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import HookFacts, PromptEmbedding
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import ranks
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.retrieval.index import small_search
-from cortex.retrieval.index.vector_query import PASSAGE, VectorHit, VectorSearch
 
 NEUTRAL_PROMPT = "Please look at the code and change it"
 # Its cosine with the neutral prompt is about 0 for the local models, and about 0.7 for e5.

@@ -13,6 +13,7 @@ from cortex.base import limits
 from cortex.base.excerpts import GAP
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index.vector_query import PASSAGE
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import HookFacts, PromptScores
@@ -20,7 +21,6 @@ from cortex.memory.prompts.word_match import WordMatcher
 from cortex.memory.recall import ranks
 from cortex.memory.search import passages
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.retrieval.index.vector_query import PASSAGE
 
 if TYPE_CHECKING:
     from cortex.memory.prompts.meaning_match import PromptSearches

@@ -128,7 +128,7 @@ def _select_for_start(sources: Sequence[FactSource], query: HookQuery, view: Tim
 def _count_proposals(source: FactSource, view: TimeView) -> int:
     if not has_proposals(source.tx):
         return 0
-    from cortex.memory.admission import checker  # most databases have only open projects
+    from cortex.trust.admission import checker  # most databases have only open projects
 
     return checker.count_waiting(*source, str(view.as_of))
 

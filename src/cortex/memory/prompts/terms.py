@@ -11,9 +11,9 @@ from itertools import chain, islice
 from msgspec import Struct
 
 from cortex.base.sentences import split_sentences
+from cortex.memory.index import languages, unspaced
+from cortex.memory.index.stemming import stem_word
 from cortex.memory.prompts.languages import ENGLISH_GRAMMAR, EVERYDAY, OTHER_GRAMMAR
-from cortex.retrieval.index import languages, unspaced
-from cortex.retrieval.index.stemming import stem_word
 
 # Each term costs one query. Terms are taken from both ends of a prompt, since the middle is often pasted text.
 PROMPT_TERMS_MAX = 32

@@ -7,7 +7,6 @@ from msgspec import structs
 
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory.admission import proposals
 from cortex.memory.facts import lookup
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import build_system_filters
@@ -16,11 +15,12 @@ from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.states import WITHHELD
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.reading import CurrentFacts, find_moved_id
 from cortex.memory.model import PROPOSAL_KEY, Fact, is_resolved_false
 from cortex.memory.prompts.hook_query import Correction, CorrectionReason
-from cortex.memory.sessions import kept_sessions
 from cortex.memory.versions import histories, moves, replacements, slots
+from cortex.sessions.kept import kept_sessions
+from cortex.sessions.learned.reading import CurrentFacts, find_moved_id
+from cortex.trust.admission import proposals
 
 # Under a new id, a statement has only later revisions. The first one then stands for the received text.
 _TEXT_AT = "SELECT content FROM revision WHERE fact_id = ? ORDER BY iif(recorded_at <= ?, recorded_at, '') DESC, number"

@@ -19,15 +19,15 @@ from cortex.memory.gate import gated
 from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index.vector_query import PASSAGE, VectorHit
 from cortex.memory.model import Fact
 from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.terms import MatchTerm, TermReader
 from cortex.memory.prompts.word_match import PromptMatch
 from cortex.memory.recall import ranks
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.sessions import kept_sessions, session_turns
-from cortex.memory.sessions.session_turns import SavedTurn
-from cortex.retrieval.index.vector_query import PASSAGE, VectorHit
+from cortex.sessions.kept import kept_sessions, session_turns
+from cortex.sessions.kept.session_turns import SavedTurn
 
 if TYPE_CHECKING:
     from cortex.memory.prompts.meaning_match import PromptSearches
@@ -222,7 +222,7 @@ class _TurnMatcher:
         return matches
 
     def _read_episode(self, episode: _Episode) -> Fact:
-        from cortex.memory.sessions.episode_prompts import join_prompts  # few prompts match an episode
+        from cortex.sessions.kept.episode_prompts import join_prompts  # few prompts match an episode
 
         fact = gated.read_row(episode.tx, episode.reader, episode.row, limits.RECALL_FACT_CHARS)
         return join_prompts(self._private, self._view, fact)

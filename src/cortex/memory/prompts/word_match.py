@@ -28,9 +28,9 @@ from cortex.memory.prompts import scope_match
 from cortex.memory.prompts.hook_query import TermCounts
 from cortex.memory.prompts.terms import MatchTerm, TermGroup, TermReader, count_words
 from cortex.memory.recall import ranks
-from cortex.memory.sessions import kept_sessions, turns
 from cortex.memory.updates import reading
 from cortex.memory.versions import replacements
+from cortex.sessions.kept import kept_sessions, turns
 
 # Work limits. They cap the rows read per term and per prompt, the rows checked against the filters, the facts and
 # characters compared in detail, and the project rows counted exactly.

@@ -8,11 +8,11 @@ from cortex.base.result import Result
 from cortex.memory.anchors import stored
 from cortex.memory.gate.sources import keep_vouched, withhold_reasons
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.opening import open_records
 from cortex.memory.model import Fact
 from cortex.memory.recall import fading, ranks
 from cortex.memory.updates import reading
 from cortex.memory.updates.reading import Source
+from cortex.sessions.learned.opening import open_records
 
 
 class Arrangement(Result, frozen=True, kw_only=True):

@@ -21,7 +21,7 @@ from cortex.memory.recall import arranging, fact_lines, folding, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
 from cortex.memory.recall.shares import INCLUDED_SHARE
-from cortex.votes.tally import Verdict
+from cortex.trust.votes.tally import Verdict
 
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage

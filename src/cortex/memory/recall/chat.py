@@ -18,13 +18,13 @@ from cortex.memory.gate import gated
 from cortex.memory.gate.meta_filter import MetaFilter
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.messages import fold_repeats
 from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
 from cortex.memory.recall import briefings, chat_packing, essentials, standing_requests
 from cortex.memory.recall.chat_packing import ChatPage, get_role
 from cortex.memory.search import search, speakers
 from cortex.memory.search.dialogue_roles import find_asked_role
+from cortex.sessions.learned.messages import fold_repeats
 
 # The profile and the requests may take these fractions of the budget.
 _PROFILE_PART = 2

@@ -6,7 +6,7 @@ It needs no vocabulary. A text is divided as that tokenizer divides it, and most
 import math
 import re
 
-from cortex.retrieval.index.full_text import STOP_WORDS
+from cortex.memory.index.full_text import STOP_WORDS
 
 _PIECE = re.compile(
     r"[A-Z]?[a-z]+(?:'[a-z]{1,2}\b)?|[A-Z]{1,3}"  # a word, or a part of an identifier

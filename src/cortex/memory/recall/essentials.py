@@ -21,15 +21,15 @@ from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, keep_vouched, narrow_sources
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.opening import open_records
 from cortex.memory.model import GIT_META_KEY, Fact
 from cortex.memory.recall import arranging, briefings, documents, fading, ranks, rule_files, shares
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
-from cortex.memory.sessions import kept_sessions
-from cortex.memory.sessions.captured import LESSON_TAG
 from cortex.memory.updates import reading
+from cortex.sessions.kept import kept_sessions
+from cortex.sessions.kept.captured import LESSON_TAG
+from cortex.sessions.learned.opening import open_records
 
 # The last session is searched for among this many recent episodes.
 RECALL_EPISODES_LOOKED = 10
@@ -172,7 +172,7 @@ def select_essentials(
 
 def _keep_newest_proposals(sources: Sequence[FactSource], view: TimeView, own: list[Fact]) -> list[FactSource]:
     """Leave out the reader's other proposals, which would push the team's facts out of the briefing."""
-    from cortex.memory.admission import proposals  # few readers have many
+    from cortex.trust.admission import proposals  # few readers have many
 
     kept = {fact.id for fact in heapq.nlargest(_PROPOSALS_MAX, own, key=lambda fact: fact.recorded_at)}
     narrowed = []

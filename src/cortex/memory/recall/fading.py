@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 
 from cortex.base import times
-from cortex.memory.facts import file_parts
+from cortex.documents.stored import file_parts
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
@@ -68,7 +68,7 @@ def _is_open_ended(task: Fact) -> bool:
 
 
 def _is_unsupported(sources: Sequence[Source], view: TimeView, pattern: Fact) -> bool:
-    from cortex.memory.episodes import queries  # imported lazily, since few databases have patterns
+    from cortex.sessions.episodes import queries  # imported lazily, since few databases have patterns
 
     return queries.is_unsupported((source.tx for source in sources), view, pattern)
 

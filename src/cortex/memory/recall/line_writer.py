@@ -15,7 +15,7 @@ from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.memory.model import LATER_LABEL, Fact
 from cortex.memory.recall import fact_lines, folding, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
-from cortex.memory.sessions import kept_sessions
+from cortex.sessions.kept import kept_sessions
 
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage

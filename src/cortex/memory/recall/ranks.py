@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable
 
 from cortex.base import rule_scopes
 from cortex.memory.gate.labels import has_state
-from cortex.memory.learned.records import LEARNED_TAG
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.memory.sessions.captured import LESSON_TAG
+from cortex.sessions.kept import kept_sessions, turns
+from cortex.sessions.kept.captured import LESSON_TAG
+from cortex.sessions.learned.records import LEARNED_TAG
 
 RANKS = {"preference": 0, "decision": 1, "error": 2, "pattern": 3, "task": 4, "knowledge": 6, "episode": 8}
 RANK_OTHER = 5

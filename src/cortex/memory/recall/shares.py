@@ -6,7 +6,7 @@ from functools import partial
 
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
-from cortex.memory.sessions import kept_sessions
+from cortex.sessions.kept import kept_sessions
 
 # Fractions of the total budget. A type's share grows in steps, so that the first types leave room for the last.
 TYPE_SHARE = 0.4

@@ -14,11 +14,11 @@ from cortex.memory.facts.application_data import MESSAGE_TYPE
 from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.messages import map_preferences
+from cortex.memory.index import full_text
 from cortex.memory.messages.rules import locate_in_time, split_speaker
 from cortex.memory.model import Fact
 from cortex.memory.updates.wording import Wording
-from cortex.retrieval.index import full_text
+from cortex.sessions.learned.messages import map_preferences
 
 _CHECKED_MESSAGES_MAX = 1_000
 # A longer message is probably pasted text.

@@ -67,7 +67,7 @@ class ReviewCase(NamedTuple):
     def is_optional(self) -> bool:
         """Whether nothing waits for a decision: the fact or assessment is already in use, or the pair is a guess."""
         if self.is_proposal:
-            from cortex.memory.admission.proposals import needs_decision  # most databases have no proposals
+            from cortex.trust.admission.proposals import needs_decision  # most databases have no proposals
 
             return self.is_refuted or not (self.wants_pin or needs_decision(self.rows[0].type, self.rows[0].project))
         if self.kind == "unshared":

@@ -2,14 +2,14 @@
 
 from collections.abc import Iterable, Sequence
 
-from cortex.memory.learned.evidence import find_quote
-from cortex.memory.learned.reading import ActiveAssessment, RecordReader
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
-from cortex.memory.sessions import captured
 from cortex.memory.state_records import ASSESSMENTS
+from cortex.sessions.kept import captured
+from cortex.sessions.learned.evidence import find_quote
+from cortex.sessions.learned.reading import ActiveAssessment, RecordReader
 
 _WHY_ASSESSED = {
     "passing": "A model took it for a passing note, so briefings leave it out.",

@@ -4,7 +4,6 @@ from collections.abc import Iterable, Iterator
 
 from cortex.base.plurals import format_count
 from cortex.db.connect import Tx, query_integer
-from cortex.memory.admission import checker, people, proposals
 from cortex.memory.anchors.stored import read_records
 from cortex.memory.facts import lookup
 from cortex.memory.gate import audience
@@ -12,6 +11,7 @@ from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.model import KNOWN_TYPES
 from cortex.memory.review.cases import ReviewCase, make_case
 from cortex.memory.review.rows import FactRow, RowReader
+from cortex.trust.admission import checker, people, proposals
 
 # The queue has the oldest proposals, up to this number. Deciding them brings up the next ones.
 PROPOSALS_MAX = 1_000

@@ -7,23 +7,24 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.db.connect import Tx, query_value
+from cortex.documents.stored import file_parts
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory.anchors.stored import META_KEY
-from cortex.memory.facts import file_parts, pins, repeats
+from cortex.memory.facts import pins, repeats
 from cortex.memory.facts.application_data import IS_APPLICATION_DATA
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.learned.opening import open_records
 from cortex.memory.model import UNSHARED_KEY, Fact
 from cortex.memory.review import decisions
 from cortex.memory.review.decisions import TopicMark
-from cortex.memory.sessions import captured, kept_sessions
-from cortex.memory.sessions.turns import IS_NO_TURN
 from cortex.memory.updates.reading import GROUP_ID, WORDINGS_MAX, Source
 from cortex.memory.versions.replacements import REPLACED_BY
+from cortex.sessions.kept import captured, kept_sessions
+from cortex.sessions.kept.turns import IS_NO_TURN
+from cortex.sessions.learned.opening import open_records
 from cortex.settings.project_detection import USER
 
 # The queue examines this many revisions per database at once, so its cost does not grow with the database.
@@ -232,7 +233,7 @@ class RowReader:
 
 def _make_server_row(fact: Fact) -> FactRow:
     """Fill in the fields that deciding needs. The others describe a local revision."""
-    from cortex.memory.learned.protection import make_server_salt  # only a server's client needs it
+    from cortex.sessions.learned.protection import make_server_salt  # only a server's client needs it
 
     values: dict[str, Any] = {name: getattr(fact, name, None) for name in FactRow._fields}
     return FactRow(**values)._replace(

@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 from cortex.base import times
 from cortex.base.ids import shorten_id
+from cortex.documents.stored import team
 from cortex.ledger.mark_entries import PROPOSAL
-from cortex.memory.checks import junk
-from cortex.memory.facts import team
+from cortex.memory.audit import junk
 from cortex.memory.gate import audience
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
@@ -15,8 +15,8 @@ from cortex.memory.recall import fading
 from cortex.memory.review import decisions, undo_log, updates
 from cortex.memory.review.cases import KINDS, STORED_KINDS, ReviewCase, make_case
 from cortex.memory.review.rows import REVIEW_REVISIONS_MAX, FactRow, RowReader, select_latest_revisions
-from cortex.memory.sessions import captured
 from cortex.memory.updates.reading import BOILERPLATE, MAYBE_STATUS, STATUS, Source
+from cortex.sessions.kept import captured
 from cortex.settings.project_detection import USER
 
 # An undecided fact counts as new for this many days, or since the last review if that was longer ago.
@@ -158,7 +158,7 @@ def _find_overruled(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
     """Yield a case for each fact whose file has changed the words that a person had corrected."""
     for row in rows:
         if row.may_overrule and row.holds and not reader.is_reviewed(row):
-            from cortex.memory.facts import entry_marks  # most hooks find no such fact
+            from cortex.documents.stored import entry_marks  # most hooks find no such fact
 
             if corrected := entry_marks.find_overruled(reader.sources[row.file].tx, row.id):
                 yield make_case(

@@ -14,7 +14,7 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.facts.change_versions import Versions
-from cortex.retrieval.index import special_letters, spellings, stemming
+from cortex.memory.index import special_letters, spellings, stemming
 
 # The summary is updated on the event loop, so an update reads only a few short facts.
 ROWS_MAX = 16

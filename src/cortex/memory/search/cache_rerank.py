@@ -16,6 +16,9 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index.fuse import ListName, Ranked, find_positions
+from cortex.memory.index.vector_query import VectorFilter
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.search import collecting, ranked_lists, search
 from cortex.memory.search.cache_revalidate import NewFacts
 from cortex.memory.search.candidates import Candidates
@@ -23,9 +26,6 @@ from cortex.memory.search.query import choose_depth
 from cortex.memory.search.ranking import rank_candidates, take_best
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.retrieval.index.fuse import ListName, Ranked, find_positions
-from cortex.retrieval.index.vector_query import VectorFilter
-from cortex.retrieval.index.vector_store import PASSAGE
 
 
 @dataclass(frozen=True)

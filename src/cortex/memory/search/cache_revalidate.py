@@ -13,9 +13,9 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.memory.facts.application_data import PROGRESS_TYPE
 from cortex.memory.gate.filters import Filters
+from cortex.memory.index import full_text, spellings
 from cortex.memory.search import collecting
-from cortex.memory.sessions import kept_sessions
-from cortex.retrieval.index import full_text, spellings
+from cortex.sessions.kept import kept_sessions
 
 
 @dataclass(frozen=True)

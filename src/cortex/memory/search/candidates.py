@@ -10,12 +10,12 @@ from msgspec import structs
 
 from cortex.base.result import Result
 from cortex.memory.gate.sources import pool_row
+from cortex.memory.index.fuse import ListName, Ranked
 from cortex.memory.search import scoped_bm25
 from cortex.memory.search.dialogue_scores import Turn
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.scoped_bm25 import WordStatistics
 from cortex.memory.search.speakers import Speakers
-from cortex.retrieval.index.fuse import ListName, Ranked
 
 Lists = dict[ListName, Ranked]
 

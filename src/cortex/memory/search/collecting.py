@@ -12,19 +12,19 @@ from cortex.db.connect import Tx
 from cortex.memory.facts import change_order, lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index import full_text, small_projects, spellings
+from cortex.memory.index.fuse import ListName, Ranked
+from cortex.memory.index.vector_query import VectorFilter, VectorHit, VectorSearch
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.search import dialogue_scores, period_ranking, relevance, scoped_bm25
 from cortex.memory.search.application_scope import selects_user_data
 from cortex.memory.search.candidates import SESSIONS, VECTOR_LISTS, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.query import SearchQuery, choose_depth
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.vector_filter import build_vector_filter
-from cortex.memory.sessions import kept_sessions
-from cortex.memory.sessions.turns import IS_NO_TURN
-from cortex.retrieval.index import full_text, small_projects, spellings
-from cortex.retrieval.index.fuse import ListName, Ranked
-from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE
-from cortex.votes import tally
+from cortex.sessions.kept import kept_sessions
+from cortex.sessions.kept.turns import IS_NO_TURN
+from cortex.trust.votes import tally
 
 # In a user's dialogue, at least this many results of each list are scored.
 CONTENDERS_MIN = 20

@@ -8,9 +8,9 @@ positions and scores with each other, so a long thread never pushes an ordinary 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from cortex.memory.index.fuse import Fused, ListName, order_scores, round_scores, score_turns
 from cortex.memory.search.dialogue_scores import NAMED_SPEAKER, ROLE_FACTORS, Turn, find_named_people
 from cortex.memory.search.speakers import Speakers
-from cortex.retrieval.index.fuse import Fused, ListName, order_scores, round_scores, score_turns
 
 # The weight of full-text against semantic scores. Embedders rate one user's turns as similar on any subject.
 TRANSCRIPT_WORDS = 0.6

@@ -11,8 +11,8 @@ from typing import Any
 
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts.application_data import MESSAGE_TYPE
-from cortex.retrieval.index import full_text
-from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.memory.index import full_text
+from cortex.memory.index.vector_query import VectorFilter
 
 WINDOW_TURN_CHARS_MAX = 8_000
 # A longer chat message makes sense alone.

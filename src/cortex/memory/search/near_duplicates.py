@@ -19,11 +19,11 @@ from cortex.db.bulk_rows import insert_rows
 from cortex.db.connect import Tx
 from cortex.memory.facts import change_versions
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index.full_text import STOP_WORDS, build_unspaced_grams
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.recall.ranks import IS_SECTION
-from cortex.memory.sessions.turns import IS_NO_TURN
-from cortex.retrieval.index.full_text import STOP_WORDS, build_unspaced_grams
+from cortex.sessions.kept.turns import IS_NO_TURN
 
 LIKENESS_CHANCES = 3
 SIMILAR_MAX = 5

@@ -20,15 +20,15 @@ from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period, TimeView
+from cortex.memory.index import full_text, spellings
+from cortex.memory.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
+from cortex.memory.index.vector_query import VectorFilter
 from cortex.memory.model import Fact
 from cortex.memory.search import session_languages, snippets
 from cortex.memory.search.candidates import WHOLE_QUERY, Candidates, CandidateTraits, Lists, list_rows
 from cortex.memory.search.ranked_lists import ListReader
 from cortex.memory.search.relevance import Relevance
 from cortex.memory.search.time_phrases import EARLIEST, TimePhrase
-from cortex.retrieval.index import full_text, spellings
-from cortex.retrieval.index.fuse import BM25_MIN, Fused, Fusion, ListName, Ranked, fuse
-from cortex.retrieval.index.vector_query import VectorFilter
 
 # Bonuses added to a fact's relevance. A text that mentions the time ("we deploy on Monday") beats a fact dated at that
 # time, unless the query is about the past ("what did we decide on Monday").

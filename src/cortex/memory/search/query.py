@@ -9,13 +9,13 @@ from msgspec import Meta, Struct
 
 from cortex.base import limits
 from cortex.base.result import Result
+from cortex.memory.index.fuse import Fusion, ListName
+from cortex.memory.index.vector_query import VectorSearch
 from cortex.memory.model import Fact, Later
 from cortex.memory.search import period_ranking, relevance, reranking
 from cortex.memory.search.candidates import Candidates
 from cortex.memory.search.speakers import Speakers
 from cortex.memory.search.time_phrases import TimePhrase
-from cortex.retrieval.index.fuse import Fusion, ListName
-from cortex.retrieval.index.vector_query import VectorSearch
 
 Mode = Literal["hybrid", "text", "semantic", "deep"]
 Boost = Literal["recency", "consensus"]

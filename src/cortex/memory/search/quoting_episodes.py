@@ -12,13 +12,13 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.sentences import split_sentences
 from cortex.db.connect import Tx
+from cortex.memory.index import full_text
+from cortex.memory.index.full_text import Query
+from cortex.memory.index.fuse import Fused
 from cortex.memory.model import Fact
 from cortex.memory.search import ranking, session_languages, snippets
 from cortex.memory.search.candidates import Candidates, Lists
 from cortex.memory.search.query import SearchQuery
-from cortex.retrieval.index import full_text
-from cortex.retrieval.index.full_text import Query
-from cortex.retrieval.index.fuse import Fused
 
 # The number of facts that may move up, and the number of top results that are checked for a quote.
 ANSWERS_MAX = 3

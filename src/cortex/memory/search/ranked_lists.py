@@ -12,14 +12,14 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts import change_order
+from cortex.memory.index import full_text
+from cortex.memory.index.fuse import ListName, Ranked
+from cortex.memory.index.small_projects import bind_projects
+from cortex.memory.index.vector_query import VectorFilter, VectorHit, VectorSearch
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.search import dialogue_windows, scoped_bm25
 from cortex.memory.search.scoped_bm25 import ScopedMatches, WordStatistics
-from cortex.memory.sessions.kept_sessions import Sessions
-from cortex.retrieval.index import full_text
-from cortex.retrieval.index.fuse import ListName, Ranked
-from cortex.retrieval.index.small_projects import bind_projects
-from cortex.retrieval.index.vector_query import VectorFilter, VectorHit, VectorSearch
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.sessions.kept.kept_sessions import Sessions
 
 # Projects make up most of a database if they lack at most this many of a sample of evenly spaced rows.
 SAMPLED_ROWS = 13

@@ -10,11 +10,11 @@ from datetime import datetime, timedelta
 from msgspec import Struct, structs
 
 from cortex.base import times
+from cortex.memory.index import boost
+from cortex.memory.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Ranked, fuse, normalize_lists
 from cortex.memory.search import dialogue_scores, dialogue_threads, period_ranking
 from cortex.memory.search.candidates import Candidates, CandidateTraits, Lists, extend_lists, list_rows
 from cortex.memory.search.query import SearchQuery
-from cortex.retrieval.index import boost
-from cortex.retrieval.index.fuse import WEIGHTS, WORDS_FIRST, Fused, Fusion, ListName, Ranked, fuse, normalize_lists
 
 # The score factors of the best saved sessions. The others are dropped, because many repeat the words of one fact.
 SESSION_WEIGHTS = (1.0, 0.9, 0.8)

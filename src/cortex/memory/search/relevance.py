@@ -9,10 +9,10 @@ from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
 from cortex.db.connect import Tx, query_value
+from cortex.memory.index.full_text import Query
+from cortex.memory.index.fuse import ListName, Ranked
+from cortex.memory.index.vector_query import PASSAGE
 from cortex.memory.search import snippets
-from cortex.retrieval.index.full_text import Query
-from cortex.retrieval.index.fuse import ListName, Ranked
-from cortex.retrieval.index.vector_query import PASSAGE
 
 Relevance = Literal["close", "far", "none"]
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from cortex.db.connect import Tx, query_value
-from cortex.retrieval.index.fuse import Fused
+from cortex.memory.index.fuse import Fused
 
 RERANKED = 12
 # The score added per unit of the model's logit.

@@ -22,12 +22,12 @@ from msgspec import structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.memory.index import full_text, small_projects
+from cortex.memory.index.full_text import Index, Query
+from cortex.memory.index.fuse import Ranked
+from cortex.memory.index.vector_query import VectorFilter
 from cortex.memory.search.word_counts import UNITS, PhraseCounts, WordCounter
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.retrieval.index import full_text, small_projects
-from cortex.retrieval.index.full_text import Index, Query
-from cortex.retrieval.index.fuse import Ranked
-from cortex.retrieval.index.vector_query import VectorFilter
+from cortex.sessions.kept import kept_sessions, turns
 
 SEEN_WORDS_MAX = 1_000
 SMALL_FILE_ROWS = 5_000

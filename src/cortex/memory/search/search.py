@@ -12,6 +12,11 @@ from cortex.memory.facts.shortening import FactPassage
 from cortex.memory.gate import gated
 from cortex.memory.gate.sources import FactSource, list_own_rows, locate_row, pool_row
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index import full_text, spellings
+from cortex.memory.index.full_text import Query
+from cortex.memory.index.fuse import Fused, ListName, ListPosition, Ranked, find_positions
+from cortex.memory.index.vector_query import VectorFilter, VectorHit
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.recall import ranks
@@ -20,11 +25,6 @@ from cortex.memory.search.application_scope import selects_items
 from cortex.memory.search.candidates import Lists, pool_candidates
 from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery
 from cortex.memory.search.snippets import Snippet
-from cortex.retrieval.index import full_text, spellings
-from cortex.retrieval.index.full_text import Query
-from cortex.retrieval.index.fuse import Fused, ListName, ListPosition, Ranked, find_positions
-from cortex.retrieval.index.vector_query import VectorFilter, VectorHit
-from cortex.retrieval.index.vector_store import PASSAGE
 
 __all__ = ["Boost", "Explanation", "Hit", "Mode", "Ranking", "SearchQuery", "explain", "find_passage", "search"]
 

@@ -3,8 +3,8 @@
 import re
 
 from cortex.base.sensitive.lazy_pattern import compile_lazily
+from cortex.memory.index import full_text
 from cortex.memory.search.calendar_words import DAYS_AGO
-from cortex.retrieval.index import full_text
 
 # Words that ask about the past.
 _DONE = frozenset(

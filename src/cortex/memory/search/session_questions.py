@@ -9,12 +9,12 @@ from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, narrow_sources
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index import full_text
 from cortex.memory.model import Fact
 from cortex.memory.recall import ranks
 from cortex.memory.search import ranking, search, session_languages, snippets
 from cortex.memory.search.search import Hit, Ranking, SearchQuery
-from cortex.memory.sessions import kept_sessions
-from cortex.retrieval.index import full_text
+from cortex.sessions.kept import kept_sessions
 
 # This many of the most recently saved sessions are ordered by their dates.
 _SESSIONS_READ = 20

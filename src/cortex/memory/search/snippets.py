@@ -14,10 +14,10 @@ from cortex.base import excerpts, limits
 from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx
 from cortex.memory.facts import shortening
+from cortex.memory.index import unspaced
+from cortex.memory.index.full_text import Query
+from cortex.memory.index.stemming import open_tokenizer
 from cortex.memory.model import Fact
-from cortex.retrieval.index import unspaced
-from cortex.retrieval.index.full_text import Query
-from cortex.retrieval.index.stemming import open_tokenizer
 
 # The text, and the character range [start, end) of each match in it.
 Snippet = tuple[str, list[tuple[int, int]]]

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from cortex.db.connect import Tx
+from cortex.memory.index import full_text, unspaced
 from cortex.memory.search.dialogue_roles import Role, classify_speaker, find_asked_role
-from cortex.retrieval.index import full_text, unspaced
 
 SPEAKER_WORDS_MAX = 3
 # The number of distinct turn prefixes that a search examines.

@@ -3,9 +3,9 @@
 import heapq
 
 from cortex.db.connect import Tx
+from cortex.memory.index import full_text
 from cortex.memory.search import period_ranking, snippets
 from cortex.memory.search.query import Hit, SearchQuery, ServerMatches
-from cortex.retrieval.index import full_text
 
 # The score bonus for matching all query words. It is added to the cosine similarity.
 _WORDS_WEIGHT = 0.35

@@ -2,8 +2,8 @@
 
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView
+from cortex.memory.index.vector_query import VectorFilter
 from cortex.memory.search.application_scope import selects_user_data
-from cortex.retrieval.index.vector_query import VectorFilter
 
 
 def build_vector_filter(filters: Filters, view: TimeView, numbers: tuple[int, ...] | None) -> VectorFilter:

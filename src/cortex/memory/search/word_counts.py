@@ -17,9 +17,9 @@ import msgspec
 
 from cortex.db.connect import Tx, query_integer
 from cortex.memory.facts.change_versions import Versions, read_versions
-from cortex.retrieval.index import full_text, small_projects
-from cortex.retrieval.index.full_text import Index
-from cortex.retrieval.index.stemming import open_tokenizer
+from cortex.memory.index import full_text, small_projects
+from cortex.memory.index.full_text import Index
+from cortex.memory.index.stemming import open_tokenizer
 
 # The number of matches read for one query. Each phrase gets an equal share.
 MATCHES_MAX = 200_000

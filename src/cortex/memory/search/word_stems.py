@@ -1,7 +1,7 @@
 """The stems by which two texts are compared word for word."""
 
+from cortex.memory.index.stemming import stem_word
 from cortex.memory.search.near_duplicates import extract_words
-from cortex.retrieval.index.stemming import stem_word
 
 
 def extract_stems(text: str) -> set[str]:

@@ -10,11 +10,11 @@ import re
 from typing import Literal
 
 from cortex.base import limits
+from cortex.memory.index.stemming import stem_word
 from cortex.memory.search import near_duplicates
 from cortex.memory.statements import statement_words as lists
 from cortex.memory.statements.identity import identify_statement
 from cortex.memory.statements.parsing import NAME, NUMBER, SCOPE, ParsedStatement, Term, parse_statement
-from cortex.retrieval.index.stemming import stem_word
 
 Grade = Literal["identical", "probably_same", "conflicting", "related"]
 

@@ -4,10 +4,10 @@ import functools
 import re
 from typing import NamedTuple
 
+from cortex.memory.index import unspaced
+from cortex.memory.index.stemming import stem_word
 from cortex.memory.nearest.subjects import CHOICES
 from cortex.memory.statements import statement_words as lists
-from cortex.retrieval.index import unspaced
-from cortex.retrieval.index.stemming import stem_word
 
 # A longer text is not parsed, because it is rarely a single statement.
 STATEMENT_CHARS_MAX = 500

@@ -9,14 +9,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory.sessions import kept_sessions
+from cortex.memory.embed.model_files import DIMENSION
+from cortex.memory.index.vector_index import VectorIndex
+from cortex.memory.index.vector_query import VectorFilter
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.updates.reading import NOT_STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
-from cortex.retrieval.embed.model_files import DIMENSION
-from cortex.retrieval.index.vector_index import VectorIndex
-from cortex.retrieval.index.vector_query import VectorFilter
-from cortex.retrieval.index.vector_store import PASSAGE
+from cortex.sessions.kept import kept_sessions
 
 NEIGHBOURS_MAX = 20
 # Up to this many candidate facts per text, compare them all. That is exact and no slower than the index.

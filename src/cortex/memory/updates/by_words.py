@@ -5,10 +5,10 @@ from typing import Any
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
+from cortex.memory.index import full_text, shared_words, small_projects
 from cortex.memory.updates import wording
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
-from cortex.retrieval.index import full_text, shared_words, small_projects
 
 CANDIDATES_MAX = 16
 

@@ -4,7 +4,7 @@ import re
 
 from cortex.base import rule_scopes
 from cortex.memory.facts import shortening
-from cortex.retrieval.index import unspaced
+from cortex.memory.index import unspaced
 
 # A heading of this many words is a statement. Rules and decisions can be as short as "Use tabs".
 _STATEMENT_WORDS_MIN = 4

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from cortex.base import rule_scopes
+from cortex.memory.embed import model_files
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.updates import guessing, status, weights, wording
 from cortex.memory.updates.neighbours import Neighbour
 from cortex.memory.updates.reading import STATUS
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
-from cortex.retrieval.embed import model_files
 from cortex.settings.project_detection import USER
 
 # If this many facts share a long run of words, they are boilerplate.

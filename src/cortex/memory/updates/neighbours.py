@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
+from cortex.memory.embed import model_files
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.projects import projects
 from cortex.memory.updates import by_words, status, texts, weights, wording
@@ -13,11 +14,10 @@ from cortex.memory.updates.reading import HEADER, MAYBE_STATUS, STATUS
 from cortex.memory.updates.tables import LINKABLE
 from cortex.memory.updates.texts import ComparedText
 from cortex.memory.updates.weights import WORDS
-from cortex.retrieval.embed import model_files
 from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
-    from cortex.retrieval.index.vector_index import VectorIndex
+    from cortex.memory.index.vector_index import VectorIndex
 
 
 class Neighbour(NamedTuple):

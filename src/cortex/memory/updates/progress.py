@@ -3,9 +3,9 @@
 from typing import Any, NamedTuple
 
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.updates import tables
 from cortex.memory.updates.tables import BACKLOG, FRESH, LINKABLE
-from cortex.retrieval.index.vector_store import PASSAGE
 
 # A backlog up to this size is small, and takes about a second to process.
 SMALL_BACKLOG = 1_000

@@ -8,16 +8,16 @@ from typing import Any
 from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.db.connect import Tx
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.ledger.fact_fields import RECORD_META_KEY
-from cortex.memory.facts import file_parts
-from cortex.memory.facts.team import TEAM_FOLDER
-from cortex.memory.sessions import captured
+from cortex.memory.embed.model_files import DIMENSION
+from cortex.memory.index import vector_store
 from cortex.memory.updates.reading import FIRST_REV, HEADER
 from cortex.memory.updates.tables import GIT_DATE, LINKABLE
 from cortex.memory.updates.wording import Wording
 from cortex.memory.versions import replacements
-from cortex.retrieval.embed.model_files import DIMENSION
-from cortex.retrieval.index import vector_store
+from cortex.sessions.kept import captured
 
 # Limits on the passages of a fact that are compared, and on the characters read.
 PASSAGES_MAX = 4

@@ -7,9 +7,9 @@ from itertools import pairwise
 
 from cortex.base.sentences import split_sentences
 from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.index import full_text, languages, unspaced
+from cortex.memory.index.stemming import stem_word
 from cortex.memory.statements import statement_words
-from cortex.retrieval.index import full_text, languages, unspaced
-from cortex.retrieval.index.stemming import stem_word
 
 # Only the start of a text is compared.
 COMPARED_CHARS = 1_000

@@ -12,18 +12,19 @@ from msgspec import Meta, structs
 
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
+from cortex.documents.stored import file_parts
 from cortex.ledger.mark_entries import HELD_BACK, MOVED, SOURCE_ERASED
 from cortex.memory.erasure import forgotten_lines
-from cortex.memory.facts import change_order, file_parts, lookup
+from cortex.memory.facts import change_order, lookup
 from cortex.memory.facts.marks import was_marked
 from cortex.memory.gate.states import IS_NOT_REWOUND
-from cortex.memory.learned.records import QUOTE_KEY
 from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.projects import projects
-from cortex.memory.sessions import captured, kept_sessions
 from cortex.memory.state_records import CARRIED_DISMISSALS, DISMISSALS_UNKNOWN_BEFORE, FACT_ORIGINS, CarriedDismissal
 from cortex.memory.statements.identity import are_identical
 from cortex.memory.versions import histories
+from cortex.sessions.kept import captured, kept_sessions
+from cortex.sessions.learned.records import QUOTE_KEY
 
 # The most dismissals that are listed. Older ones count as unknown.
 DISMISSALS_MAX = 2_000

@@ -4,10 +4,11 @@ from collections.abc import Collection, Container, Iterable
 from typing import TYPE_CHECKING, Any
 
 from cortex.db.connect import Tx, query_value
+from cortex.documents.stored import file_parts
+from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import facts
-from cortex.memory.facts import file_parts, lookup, pins
-from cortex.memory.facts.file_parts import FilePart
+from cortex.memory.facts import lookup, pins
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import histories

@@ -13,20 +13,20 @@ from cortex.base import ids, times
 from cortex.base.system import files
 from cortex.errors import Corrupt, CortexError
 from cortex.ledger.encoding import compute_fact_digest
+from cortex.memory.ops.facts.read import FactView, ShowFact
 from cortex.ops import fields
-from cortex.ops.agents.agents import ListAgents
-from cortex.ops.facts.read import FactView, ShowFact
 from cortex.ops.operation import Request
-from cortex.ops.votes import ballots, vote_checker
-from cortex.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.vote_checker import NewVote
-from cortex.votes import events
-from cortex.votes.events import Ballot
-from cortex.votes.keys import agent_keys
-from cortex.votes.keys.keyring import EventSigner, make_signer, sign
-from cortex.votes.receipts import receipt_file
-from cortex.votes.receipts.receipt import AgentReceipt
+from cortex.trust.ops.agents.agents import ListAgents
+from cortex.trust.ops.votes import ballots, vote_checker
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes, CountedVote, CountedVotes
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.vote_checker import NewVote
+from cortex.trust.votes import events
+from cortex.trust.votes.events import Ballot
+from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.keys.keyring import EventSigner, make_signer, sign
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.votes.receipts.receipt import AgentReceipt
 
 
 @dataclass(frozen=True)

@@ -6,15 +6,15 @@ from typing import Any
 from cortex.base import ids, limits, times
 from cortex.base.system import random_bytes
 from cortex.db.connect import Tx, query_integer, query_value
+from cortex.documents.stored import file_parts, import_runs
 from cortex.ledger import chain
 from cortex.ledger.chain import EntryPosition
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory.changes import derived_data, facts, import_runs
-from cortex.memory.facts import file_parts
-from cortex.memory.replication.rule import MergeEntry
+from cortex.memory.changes import derived_data, facts
+from cortex.memory.index import vector_store
 from cortex.memory.updates import tables as links
 from cortex.postgres.tables import PROJECT_ID
-from cortex.retrieval.index import vector_store
+from cortex.sync.replication.rule import MergeEntry
 
 _KEPT_COLUMNS = (*FACT_FIELDS, "fact_id", "number", "actor", "salt", "grams")
 _NEW_COLUMNS = ("project_id", "rev", "parent", "recorded_at", "log", "idx", "fingerprint")

@@ -13,15 +13,16 @@ from cortex.base.user_projects import USER_PROJECT_GLOB, is_user_project
 from cortex.db import migrate
 from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.db.sqlite_errors import translate
+from cortex.documents.stored import file_parts
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import chain, mark_entries, verified_state
 from cortex.ledger.node_key import NodeKey
-from cortex.memory.facts import file_parts, marks
+from cortex.memory.facts import marks
 from cortex.memory.gate.tally_sql import select_tally
-from cortex.memory.replication import rule
-from cortex.memory.replication.rule import MergeEntry
-from cortex.ops.verification import facts_log
 from cortex.settings import Settings
+from cortex.sync.replication import rule
+from cortex.sync.replication.rule import MergeEntry
+from cortex.trust.ops.verification import facts_log
 
 # The database has no index from a project to its erased facts, hashes or marks.
 _CREATE_INDEXES = f"""

@@ -15,13 +15,13 @@ from cortex.errors import Conflict, Corrupt, TooLarge
 from cortex.ledger import mark_entries
 from cortex.memory.changes.derived_data import EXTRACT
 from cortex.memory.facts.application_data import MESSAGE_TYPE
-from cortex.memory.replication.rule import MergeEntry
 from cortex.postgres import saved_responses, signing
 from cortex.postgres.copying import replay
 from cortex.postgres.copying.source import SourceUsers
 from cortex.postgres.loading import ALL_PARTS
 from cortex.postgres.store import USER_BYTES_MAX, PostgresStore
 from cortex.postgres.working_copy import WorkingCopy
+from cortex.sync.replication.rule import MergeEntry
 
 _CATCH_UP_HINT = "stop all writes to the source, then run again with --catch-up, which also applies its erasures"
 _NAMED_IDS_MAX = 20

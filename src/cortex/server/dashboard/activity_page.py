@@ -9,20 +9,20 @@ from starlette.responses import Response
 
 from cortex.base.letter_case import fold_case
 from cortex.errors import NotFound
-from cortex.memory.activity.record import KEEP_DAYS
-from cortex.memory.episodes.model import EpisodeOutcome, read_episode
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions
-from cortex.ops.activity import kept_turns, labels, usage
-from cortex.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSession, ListActivity, ToldFact
-from cortex.ops.activity.sessions import find_saved_episode
-from cortex.ops.activity.usage import ListedSessions, ReadSessions
-from cortex.ops.facts.browse import BrowseFacts, browse_facts
-from cortex.ops.facts.read import ShowFact
+from cortex.memory.ops.facts.browse import BrowseFacts, browse_facts
+from cortex.memory.ops.facts.read import ShowFact
 from cortex.server.dashboard import fact_display, rendering, session_story
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.dashboard.search_page import parse_time
 from cortex.sessions import unfinished
+from cortex.sessions.activity.record import KEEP_DAYS
+from cortex.sessions.episodes.model import EpisodeOutcome, read_episode
+from cortex.sessions.kept import kept_sessions
+from cortex.sessions.ops.activity import kept_turns, labels, usage
+from cortex.sessions.ops.activity.model import SESSIONS_DEFAULT, SESSIONS_MAX, AgentSession, ListActivity, ToldFact
+from cortex.sessions.ops.activity.sessions import find_saved_episode
+from cortex.sessions.ops.activity.usage import ListedSessions, ReadSessions
 
 
 class SessionRow(NamedTuple):

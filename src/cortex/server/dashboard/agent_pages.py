@@ -6,15 +6,15 @@ from itertools import pairwise
 from starlette.responses import Response
 
 from cortex.base.plurals import format_count
-from cortex.ops.agents import agents
-from cortex.ops.agents.agents import ListAgents, ShowAgent
-from cortex.ops.agents.history import ReadAgentHistory
-from cortex.ops.ledger import browse
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.request import PageRequest
-from cortex.votes.reputation_history import Milestone
-from cortex.votes.verdicts import to_day
+from cortex.trust.ops.agents import agents
+from cortex.trust.ops.agents.agents import ListAgents, ShowAgent
+from cortex.trust.ops.agents.history import ReadAgentHistory
+from cortex.trust.ops.ledger import browse
+from cortex.trust.votes.reputation_history import Milestone
+from cortex.trust.votes.verdicts import to_day
 
 _DAYS_SHOWN = 14
 

@@ -3,13 +3,13 @@
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
-from cortex.ops.cluster import conflicts
-from cortex.ops.cluster.conflicts import ListConflicts, SettleConflict
-from cortex.ops.cluster.status import ReadClusterStatus
-from cortex.ops.sync.hub import ReadHubStatus
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
+from cortex.sync.ops.cluster import conflicts
+from cortex.sync.ops.cluster.conflicts import ListConflicts, SettleConflict
+from cortex.sync.ops.cluster.status import ReadClusterStatus
+from cortex.sync.ops.hub.hub import ReadHubStatus
 
 CONFLICTS_PER_PAGE = 20
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from cortex.errors import CortexError
-from cortex.ops.facts.projects import ListProjects
+from cortex.memory.ops.facts.projects import ListProjects
 from cortex.server.dashboard.request import PageRequest
 from cortex.settings.connections import list_connections
 

@@ -3,8 +3,8 @@
 from itertools import groupby
 
 from cortex.ledger import mark_entries
-from cortex.memory.admission.proposals import read_proposed
-from cortex.ops.ledger.browse import ChangeEntry, VoteEntry
+from cortex.trust.admission.proposals import read_proposed
+from cortex.trust.ops.ledger.browse import ChangeEntry, VoteEntry
 
 _CHANGES = {
     "origin": "started this log",

@@ -8,22 +8,22 @@ from typing import Any, Literal
 from cortex.base.ids import shorten_id
 from cortex.errors import Forbidden, Invalid, RevisionConflict
 from cortex.memory.model import Fact, StoredFact, WrittenFact
-from cortex.ops.erasure import operations as erasure
-from cortex.ops.erasure.requests import ForgetFacts, ForgottenFacts
-from cortex.ops.facts import pin, write
-from cortex.ops.facts.pin import PinFact, UnpinFact
-from cortex.ops.facts.read import FactView, ShowFact
-from cortex.ops.facts.share_request import SharePrivate
-from cortex.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.erasure import operations as erasure
+from cortex.memory.ops.erasure.requests import ForgetFacts, ForgottenFacts
+from cortex.memory.ops.facts import pin, write
+from cortex.memory.ops.facts.pin import PinFact, UnpinFact
+from cortex.memory.ops.facts.read import FactView, ShowFact
+from cortex.memory.ops.facts.share_request import SharePrivate
+from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
+from cortex.memory.ops.private import sharing
 from cortex.ops.operation import Operation
-from cortex.ops.private import sharing
-from cortex.ops.votes import ballots, resolve
-from cortex.ops.votes.ballots import CastVote
-from cortex.ops.votes.last_resolution import Truth
-from cortex.ops.votes.resolve import ResolveFact
 from cortex.server.dashboard import forms
 from cortex.server.dashboard.notices import ActionNotice
 from cortex.server.dashboard.request import PageRequest
+from cortex.trust.ops.votes import ballots, resolve
+from cortex.trust.ops.votes.ballots import CastVote
+from cortex.trust.ops.votes.last_resolution import Truth
+from cortex.trust.ops.votes.resolve import ResolveFact
 
 
 @dataclass(frozen=True)

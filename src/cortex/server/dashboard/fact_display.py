@@ -1,12 +1,13 @@
 """The author, scope and text of a fact on every page. A server hides the prompts in the text."""
 
-from cortex.memory.facts import lookup, team
+from cortex.documents.stored import team
+from cortex.memory.facts import lookup
 from cortex.memory.gate import scopes
 from cortex.memory.gate.browsing import find_file
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions, session_turns, turns
-from cortex.ops.activity.model import ToldFact
 from cortex.server.dashboard.request import PageRequest
+from cortex.sessions.kept import kept_sessions, session_turns, turns
+from cortex.sessions.ops.activity.model import ToldFact
 
 
 def name_author(fact: Fact) -> str:

@@ -10,20 +10,20 @@ from cortex.dispatch.invoke import validate
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.gate.browsing import FacetCounts
 from cortex.memory.model import Fact
-from cortex.ops.activity.usage import FactUse
-from cortex.ops.erasure import operations as erasure
-from cortex.ops.erasure.requests import ForgetFacts
-from cortex.ops.facts import retract_many, write
-from cortex.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
-from cortex.ops.facts.browse_fetched import browse_fetched
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.retract_many import RetractFacts
-from cortex.ops.transfer.download import DownloadFacts, FactDownload, download_facts
+from cortex.memory.ops.erasure import operations as erasure
+from cortex.memory.ops.erasure.requests import ForgetFacts
+from cortex.memory.ops.export.download import DownloadFacts, FactDownload, download_facts
+from cortex.memory.ops.facts import retract_many, write
+from cortex.memory.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
+from cortex.memory.ops.facts.browse_fetched import browse_fetched
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.retract_many import RetractFacts
 from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
 from cortex.server.dashboard.fact_filters import SORT_LABELS, FactFilters, read_filters, read_position
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
+from cortex.sessions.ops.activity.usage import FactUse
 
 FACTS_PER_PAGE = 50
 # The dashboard's list of documents shows this many files.

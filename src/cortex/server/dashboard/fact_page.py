@@ -13,22 +13,22 @@ from cortex.memory.anchors.stored import strip_records
 from cortex.memory.gate.browsing import Sharing
 from cortex.memory.gate.labels import has_state
 from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY
-from cortex.memory.sessions import kept_sessions, turns
-from cortex.memory.sessions.session_turns import omit_turn_ids
-from cortex.ops.activity import kept_turns
-from cortex.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
-from cortex.ops.agents import agents
-from cortex.ops.facts.read import FactView, ShowFact
-from cortex.ops.ledger import browse, ledger
-from cortex.ops.ledger.ledger import ReadLedgerHistory
-from cortex.ops.votes import fact_votes, history_and_proofs
-from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.memory.ops.facts.read import FactView, ShowFact
 from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.panels import read_panel
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
+from cortex.sessions.kept import kept_sessions, turns
+from cortex.sessions.kept.session_turns import omit_turn_ids
+from cortex.sessions.ops.activity import kept_turns
+from cortex.sessions.ops.activity.model import LOOKUPS_MAX, LookUpToldFacts, ToldRevision
 from cortex.settings.project_detection import USER
+from cortex.trust.ops.agents import agents
+from cortex.trust.ops.ledger import browse, ledger
+from cortex.trust.ops.ledger.ledger import ReadLedgerHistory
+from cortex.trust.ops.votes import fact_votes, history_and_proofs
+from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
 
 _YEARS_SHOWN = 50
 

@@ -5,11 +5,11 @@ from functools import partial
 from typing import Any
 
 from cortex.memory.model import Fact
-from cortex.ops.activity import labels, usage
-from cortex.ops.activity.model import FactDelivery, FactReach, ListActivity
-from cortex.ops.activity.usage import FactSessions, FactUse, ReadFactSessions, ReadUse
 from cortex.server.dashboard.fact_display import read_session_title
 from cortex.server.dashboard.request import PageRequest
+from cortex.sessions.ops.activity import labels, usage
+from cortex.sessions.ops.activity.model import FactDelivery, FactReach, ListActivity
+from cortex.sessions.ops.activity.usage import FactSessions, FactUse, ReadFactSessions, ReadUse
 
 
 @dataclass(frozen=True)

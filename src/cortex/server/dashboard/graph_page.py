@@ -8,10 +8,10 @@ from cortex.base import limits
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, NotFound
 from cortex.memory.graph.entity_graph import EntitySummary
-from cortex.ops.facts import mentions
-from cortex.ops.facts.graph import ListEntities, Neighbourhood, ShowGraph
-from cortex.ops.facts.mentions import Mentions, ReadMentions
-from cortex.ops.facts.read import ReadHistory
+from cortex.memory.ops.facts import mentions
+from cortex.memory.ops.facts.graph import ListEntities, Neighbourhood, ShowGraph
+from cortex.memory.ops.facts.mentions import Mentions, ReadMentions
+from cortex.memory.ops.facts.read import ReadHistory
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
 

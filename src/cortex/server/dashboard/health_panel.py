@@ -3,13 +3,13 @@
 import asyncio
 from typing import Literal, NamedTuple
 
+from cortex.admin import backup_status, database_file
+from cortex.admin.health import Health
 from cortex.base.plurals import format_count
-from cortex.ops.node import backup_status, database_file
-from cortex.ops.node.api_keys import ReadKeyInfo
-from cortex.ops.node.health import Health
-from cortex.ops.verification import run_history
 from cortex.server.dashboard.rendering import format_age
 from cortex.server.dashboard.request import PageRequest
+from cortex.trust.ops.people.api_keys import ReadKeyInfo
+from cortex.trust.ops.verification import run_history
 
 
 class HealthLine(NamedTuple):

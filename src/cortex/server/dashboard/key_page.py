@@ -3,9 +3,9 @@
 from starlette.responses import RedirectResponse, Response
 
 from cortex.errors import CortexError, Invalid
-from cortex.ops.node.api_keys import CreateKey, ListKeys, NewApiKey, RevokeKey
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
+from cortex.trust.ops.people.api_keys import CreateKey, ListKeys, NewApiKey, RevokeKey
 
 
 async def show(request: PageRequest) -> Response:

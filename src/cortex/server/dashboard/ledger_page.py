@@ -15,20 +15,20 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.system import server_state
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger.findings import CODES, Finding, Verification
-from cortex.memory.admission.actors import describe_admitter
-from cortex.memory.sessions import kept_sessions, session_turns
-from cortex.ops.ledger import browse, ledger
-from cortex.ops.ledger.checkpoints import ListCheckpoints
-from cortex.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
-from cortex.ops.verification import offline_verifier, run_history
-from cortex.ops.verification.run import VotesReport
-from cortex.ops.verification.witnesses import LogName
-from cortex.ops.votes import history_and_proofs, log
-from cortex.ops.votes.history_and_proofs import ProveVote
-from cortex.ops.votes.log import VerifyVotes
 from cortex.server.dashboard import entry_words, rendering
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.dashboard.witness_states import read_witnesses
+from cortex.sessions.kept import kept_sessions, session_turns
+from cortex.trust.admission.actors import describe_admitter
+from cortex.trust.ops.ledger import browse, ledger
+from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
+from cortex.trust.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
+from cortex.trust.ops.verification import offline_verifier, run_history
+from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.verification.witnesses import LogName
+from cortex.trust.ops.votes import history_and_proofs, log
+from cortex.trust.ops.votes.history_and_proofs import ProveVote
+from cortex.trust.ops.votes.log import VerifyVotes
 
 logger = logging.getLogger("cortex.dashboard.ledger_page")
 

@@ -11,12 +11,12 @@ from starlette.responses import RedirectResponse, Response
 from cortex.base import limits
 from cortex.errors import RateLimited, Unauthenticated
 from cortex.ops.context import Context
-from cortex.ops.node import api_keys
-from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import read_form, read_theme
 from cortex.server.dashboard.sessions import LoginAttempts, Sessions, SessionStore
+from cortex.trust.ops.people import api_keys
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
 
 
 class SignedIn(NamedTuple):

@@ -15,10 +15,10 @@ from markdown_it import MarkdownIt
 from markdown_it.token import Token
 from markupsafe import Markup, escape
 
-from cortex.memory.facts.file_parts import FilePart
+from cortex.documents.stored.file_parts import FilePart
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions
 from cortex.server.dashboard.invisible import reveal_invisible
+from cortex.sessions.kept import kept_sessions
 
 # The dashboard shows a longer text as it is, because parsing its Markdown would delay other requests.
 MARKDOWN_CHARS_MAX = 20_000

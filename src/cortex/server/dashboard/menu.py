@@ -2,20 +2,21 @@
 
 from collections.abc import Awaitable, Callable
 
+from cortex.admin import health
 from cortex.dispatch.confinement import confine, hide_app_users
-from cortex.ops.agents import agents
-from cortex.ops.cluster import conflicts, status
-from cortex.ops.facts import browse, graph, read
-from cortex.ops.ledger import ledger
-from cortex.ops.node import api_keys, health, people
-from cortex.ops.node_state import hub_state
+from cortex.memory.ops.facts import browse, graph, read
+from cortex.memory.ops.search import search
+from cortex.memory.ops.users.listing import has_users
 from cortex.ops.operation import Operation
-from cortex.ops.search import search
-from cortex.ops.users.listing import has_users
 from cortex.parts import load_part
 from cortex.server.dashboard.connected import list_connected_projects
 from cortex.server.dashboard.rendering import build_link
 from cortex.server.dashboard.request import Menu, PageRequest
+from cortex.sync.ops.cluster import conflicts, status
+from cortex.sync.state import hub_state
+from cortex.trust.ops.agents import agents
+from cortex.trust.ops.ledger import ledger
+from cortex.trust.ops.people import api_keys, people
 
 # The dashboard's project switcher lists this many projects, and has a text field for the others.
 SWITCHER_PROJECTS_MAX = 100

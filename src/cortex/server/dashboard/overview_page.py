@@ -8,32 +8,32 @@ from typing import Any, NamedTuple
 from msgspec import structs
 from starlette.responses import Response
 
+from cortex.admin.health import ReadHealth
 from cortex.base import limits, times
 from cortex.base.quoting import escape_tags
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.gate.browsing import Sharing
+from cortex.memory.ops.anchor_states import check_facts, load_code_jobs
+from cortex.memory.ops.facts import summary
+from cortex.memory.ops.facts.browse import BrowseFacts
+from cortex.memory.ops.facts.day_counts import CountDays
+from cortex.memory.ops.facts.projects import ListProjects, ProjectSummary
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.facts.summary import RecentChanges, UseExtremes
+from cortex.memory.ops.review.files import open_files
+from cortex.memory.ops.review.model import ListReview, ReviewQueue
+from cortex.memory.ops.search.hook_request import SelectHookFacts
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.memory.recall.rule_files import fit_rule_files
-from cortex.ops.activity.model import Activity, ListActivity
-from cortex.ops.activity.usage import FactUse
-from cortex.ops.anchor_states import check_facts, load_code_jobs
-from cortex.ops.facts import summary
-from cortex.ops.facts.browse import BrowseFacts
-from cortex.ops.facts.day_counts import CountDays
-from cortex.ops.facts.projects import ListProjects, ProjectSummary
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.facts.summary import RecentChanges, UseExtremes
-from cortex.ops.node.health import ReadHealth
 from cortex.ops.operation import Instant, Operation, Request
-from cortex.ops.review.files import open_files
-from cortex.ops.review.model import ListReview, ReviewQueue
-from cortex.ops.search.hook_request import SelectHookFacts
 from cortex.server.dashboard import activity_page, fact_display, fact_use, health_panel, rendering
 from cortex.server.dashboard.panels import read_panel
 from cortex.server.dashboard.request import PageRequest
+from cortex.sessions.ops.activity.model import Activity, ListActivity
+from cortex.sessions.ops.activity.usage import FactUse
 from cortex.settings.project_detection import USER
 
 RECENT_FACTS = 6

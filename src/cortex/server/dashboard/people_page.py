@@ -2,10 +2,10 @@
 
 from starlette.responses import RedirectResponse, Response
 
-from cortex.ops.node.api_keys import RevokeKey
-from cortex.ops.node.people import AllowPerson, ListPeople, RemovePerson
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
+from cortex.trust.ops.people.api_keys import RevokeKey
+from cortex.trust.ops.people.people import AllowPerson, ListPeople, RemovePerson
 
 
 async def show(request: PageRequest) -> Response:

@@ -18,14 +18,14 @@ from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, re
 from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
 from cortex.memory.gate.browsing import Sharing
 from cortex.memory.model import Fact
+from cortex.memory.ops.facts import browse
+from cortex.memory.ops.facts.day_counts import CountDays
+from cortex.memory.ops.facts.projects import ListProjects
+from cortex.memory.ops.users.listing import has_users
 from cortex.ops.context import Context
-from cortex.ops.facts import browse
-from cortex.ops.facts.day_counts import CountDays
-from cortex.ops.facts.projects import ListProjects
 from cortex.ops.fields import FilteredRequest
 from cortex.ops.operation import Operation, Request
 from cortex.ops.permissions import Permissions
-from cortex.ops.users.listing import has_users
 from cortex.server.dashboard.notices import NoticeStore
 from cortex.server.dashboard.slow_query_cache import SlowQueryCache
 from cortex.settings.connections import Connection

@@ -9,10 +9,9 @@ from starlette.responses import JSONResponse, Response
 
 from cortex.base.plurals import format_count
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.memory.review.cases import KINDS
-from cortex.ops.review import deciding
-from cortex.ops.review.actions import find_label
-from cortex.ops.review.model import (
+from cortex.memory.ops.review import deciding
+from cortex.memory.ops.review.actions import find_label
+from cortex.memory.ops.review.model import (
     REVIEW_PAGE_ITEMS,
     DecideReview,
     ListReview,
@@ -23,12 +22,13 @@ from cortex.ops.review.model import (
     ReviewQueue,
     UndoReview,
 )
-from cortex.ops.votes.fact_votes import FactVotes, ReadVotes
+from cortex.memory.review.cases import KINDS
 from cortex.server.dashboard import fact_display, forms, rendering, word_diff
 from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.server.problems import get_http_status
+from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
 
 _OFFSET_DIGITS_MAX = 6
 _VOTES_SHOWN = 10

@@ -13,10 +13,10 @@ from cortex.base.request_base import ViewInstant
 from cortex.errors import CortexError
 from cortex.memory.gate.browsing import Position
 from cortex.memory.model import Fact
-from cortex.ops.facts.browse import BrowseFacts, browse_facts
-from cortex.ops.facts.day_counts import CountDays, DayCount
-from cortex.ops.facts.read import ListFacts
-from cortex.ops.search.search import SearchFacts
+from cortex.memory.ops.facts.browse import BrowseFacts, browse_facts
+from cortex.memory.ops.facts.day_counts import CountDays, DayCount
+from cortex.memory.ops.facts.read import ListFacts
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.server.dashboard import fact_display, rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.fact_filters import read_position

@@ -4,17 +4,18 @@ from typing import NamedTuple
 
 from starlette.responses import Response
 
+from cortex.admin import database_file
+from cortex.admin.health import ReadHealth
 from cortex.db.connect import Tx
 from cortex.memory.facts import counts
-from cortex.ops.cluster import status
-from cortex.ops.node import api_keys, database_file
-from cortex.ops.node.health import ReadHealth
-from cortex.ops.verification import run_history
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import build_line_path
 from cortex.server.dashboard.load_samples import LoadSampler
 from cortex.server.dashboard.request import PageRequest
-from cortex.votes import log as logs
+from cortex.sync.ops.cluster import status
+from cortex.trust.ops.people import api_keys
+from cortex.trust.ops.verification import run_history
+from cortex.trust.votes import log as logs
 
 
 class LedgerStatus(NamedTuple):

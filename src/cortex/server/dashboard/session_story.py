@@ -4,15 +4,15 @@ from dataclasses import dataclass, field
 
 from msgspec import structs
 
-from cortex.memory.episodes import changes, model
-from cortex.memory.episodes.evidence import list_stems
-from cortex.memory.episodes.model import Episode
 from cortex.memory.model import Fact
-from cortex.memory.sessions import kept_sessions, session_turns
-from cortex.memory.sessions.opened import ShownTurn
-from cortex.memory.sessions.session_turns import SavedTurn
-from cortex.ops.activity.model import ActivityEvent, AgentSession
-from cortex.ops.activity.sessions import saves_episode
+from cortex.sessions.episodes import changes, model
+from cortex.sessions.episodes.evidence import list_stems
+from cortex.sessions.episodes.model import Episode
+from cortex.sessions.kept import kept_sessions, session_turns
+from cortex.sessions.kept.opened import ShownTurn
+from cortex.sessions.kept.session_turns import SavedTurn
+from cortex.sessions.ops.activity.model import ActivityEvent, AgentSession
+from cortex.sessions.ops.activity.sessions import saves_episode
 
 
 @dataclass

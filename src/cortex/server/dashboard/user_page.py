@@ -11,17 +11,17 @@ from starlette.responses import Response
 
 from cortex.base.user_projects import DEFAULT_PREFIX, make_user_project
 from cortex.errors import CortexError, Invalid, NotFound, TooLarge
-from cortex.memory.learned.messages import LEARNED_FROM
 from cortex.memory.messages.rules import is_message
 from cortex.memory.model import Fact
-from cortex.ops.facts.threads import ThreadMessage, to_thread_message
+from cortex.memory.ops.export.download import DOWNLOAD_BYTES_MAX
+from cortex.memory.ops.export.export import encode_line
+from cortex.memory.ops.facts.threads import ThreadMessage, to_thread_message
+from cortex.memory.ops.users import requests
+from cortex.memory.ops.users.operations import export_all
 from cortex.ops.permissions import Permissions
-from cortex.ops.transfer.download import DOWNLOAD_BYTES_MAX
-from cortex.ops.transfer.export import encode_line
-from cortex.ops.users import requests
-from cortex.ops.users.operations import export_all
 from cortex.server.dashboard import rendering
 from cortex.server.problems import get_http_status
+from cortex.sessions.learned.messages import LEARNED_FROM
 
 _THREADS_SHOWN = 20
 _MESSAGES_SHOWN = 30

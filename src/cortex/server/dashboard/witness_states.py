@@ -6,11 +6,11 @@ from typing import Literal
 
 from cortex.errors import CortexError
 from cortex.ledger import checkpoint
-from cortex.ledger.witnesses import client, cosignature
-from cortex.ledger.witnesses.client import WitnessTarget
-from cortex.ops.ledger.checkpoints import CheckpointList, SignedHead
-from cortex.ops.verification.witnesses import LogName, list_witnesses
 from cortex.settings import Settings
+from cortex.trust.ops.ledger.checkpoints import CheckpointList, SignedHead
+from cortex.trust.ops.verification.witnesses import LogName, list_witnesses
+from cortex.trust.witnesses import client, cosignature
+from cortex.trust.witnesses.client import WitnessTarget
 
 
 @dataclass(frozen=True)

@@ -4,10 +4,10 @@ from collections.abc import Iterable
 
 from cortex.errors import Forbidden
 from cortex.memory.gate.project_access import ProjectAccess
-from cortex.ops.node_state.grants import GrantAccess, logger
 from cortex.ops.permissions import SCOPES, Scope
 from cortex.server.oauth.provider import Identity
 from cortex.settings.access_rules import AccessRule
+from cortex.trust.access.grants import GrantAccess, logger
 
 LOGGED_GROUPS_MAX = 20
 

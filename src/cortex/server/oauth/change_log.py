@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, suppress
 from cortex.db.connect import query_value
 from cortex.db.database import Database
 from cortex.errors import CortexError
-from cortex.ops.node_state import grants
+from cortex.trust.access import grants
 
 _POLL_SECONDS = 1
 

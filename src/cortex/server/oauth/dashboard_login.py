@@ -7,7 +7,6 @@ from starlette.responses import Response
 
 from cortex.base import limits, metrics
 from cortex.errors import Forbidden, Unauthenticated, Unavailable
-from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import Scope
 from cortex.server.authentication import Authenticator
 from cortex.server.dashboard import rendering
@@ -15,6 +14,7 @@ from cortex.server.dashboard.login import KeyLogin, SignedIn
 from cortex.server.dashboard.sessions import Sessions
 from cortex.server.oauth.granting import Grantor
 from cortex.server.oauth.provider import Identity
+from cortex.trust.ops.people.api_keys import hash_secret
 
 _PUBLIC_PATHS = ("/login", "/logout", "/assets/", "/theme")
 

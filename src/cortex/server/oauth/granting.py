@@ -14,15 +14,15 @@ from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
 from cortex.ops.context import Context
-from cortex.ops.node.api_keys import hash_secret
-from cortex.ops.node_state import grants, offline_access
-from cortex.ops.node_state.api_key_records import VALID
-from cortex.ops.node_state.grants import GrantAccess, OAuthGrant
 from cortex.ops.permissions import Permissions, Scope
 from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
 from cortex.server.oauth.provider import PROVIDER_SECONDS, Identity, IdentityProvider
 from cortex.server.oauth.sealing import Sealer
 from cortex.settings.access_rules import parse_rule
+from cortex.trust.access import grants, offline_access
+from cortex.trust.access.api_key_records import VALID
+from cortex.trust.access.grants import GrantAccess, OAuthGrant
+from cortex.trust.ops.people.api_keys import hash_secret
 
 CODE_SECONDS = 300
 # A client that lost the response to a refresh, or sent it twice, may repeat it for this long.

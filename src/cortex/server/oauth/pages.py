@@ -10,7 +10,6 @@ from starlette.responses import RedirectResponse, Response
 
 from cortex.base import metrics
 from cortex.errors import CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.ops.node_state.grants import OAuthGrant, logger
 from cortex.ops.permissions import Scope
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.login import sanitize_redirect
@@ -23,6 +22,7 @@ from cortex.server.oauth.granting import CODE_SECONDS, Grantor
 from cortex.server.oauth.provider import IdentityProvider
 from cortex.server.problems import get_http_status
 from cortex.settings.project_detection import USER, check_name
+from cortex.trust.access.grants import OAuthGrant, logger
 
 NEXT_PATH_CHARS_MAX = 2_000
 

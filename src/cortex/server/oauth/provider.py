@@ -31,9 +31,9 @@ from msgspec import Struct, structs
 from cortex.base.system.http_client import open_client, read_body
 from cortex.base.urls import is_loopback_url
 from cortex.errors import CortexError, Forbidden, TooLarge, Unavailable
-from cortex.ops.node_state import grants
 from cortex.settings.table import Settings
 from cortex.settings.value_types import is_secure_url
+from cortex.trust.access import grants
 
 PROVIDER_SECONDS = 10
 DISCOVERY_CACHE_SECONDS = 300

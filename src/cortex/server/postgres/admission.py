@@ -9,11 +9,11 @@ from typing import Any
 
 from cortex.base.system.thread_pool import ThreadPool
 from cortex.errors import CortexError, Unavailable
-from cortex.ops.node.api_key_cache import ApiKeyAccess, KeyAdmission
-from cortex.ops.node.api_keys import hash_secret
 from cortex.postgres import api_keys
 from cortex.postgres.connections import CONNECT_SECONDS, Connections
 from cortex.server.authentication import read_bearer_token
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, KeyAdmission
+from cortex.trust.ops.people.api_keys import hash_secret
 
 # The requests that may run or wait, in all and for one user. Further ones are refused.
 POSTGRES_REQUESTS_MAX = 128

@@ -13,11 +13,9 @@ from starlette.responses import RedirectResponse, Response
 from starlette.routing import Route
 
 from cortex.errors import Unauthenticated, Unavailable
+from cortex.memory.ops.users.requests import UserRequest
 from cortex.ops.context import Caller
-from cortex.ops.node.api_key_cache import ApiKeyAccess
-from cortex.ops.node.api_keys import hash_secret
 from cortex.ops.permissions import Permissions
-from cortex.ops.users.requests import UserRequest
 from cortex.postgres.store import PostgresStore
 from cortex.server.authentication import create_caller
 from cortex.server.dashboard import user_page
@@ -26,6 +24,8 @@ from cortex.server.dashboard.request import Menu, check_origin, read_form, read_
 from cortex.server.dashboard.site import Site
 from cortex.server.postgres.admission import Lookups, OverloadError, RequestQueue
 from cortex.server.request_info import request_info
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
+from cortex.trust.ops.people.api_keys import hash_secret
 
 SIGNED_SESSION_SECONDS = 3_600
 

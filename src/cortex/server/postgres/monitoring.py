@@ -5,10 +5,10 @@ import logging
 
 from starlette.types import Receive, Scope, Send
 
+from cortex.admin import health
+from cortex.admin.health import Health, HealthCheck
 from cortex.errors import CortexError
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.ops.node import health
-from cortex.ops.node.health import Health, HealthCheck
 from cortex.postgres.connections import Connections
 from cortex.server import problems
 from cortex.server.headers import decode_headers

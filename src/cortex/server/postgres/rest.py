@@ -9,10 +9,10 @@ from urllib.parse import unquote
 from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
+from cortex.admin.health import health
 from cortex.dispatch.catalog import MEMORY_OPERATIONS
 from cortex.errors import NotFound
 from cortex.ops.context import Caller
-from cortex.ops.node.health import health
 from cortex.ops.operation import Request
 from cortex.postgres.operations import ALL_USERS_REQUESTS, KEY_REQUESTS, is_supported
 from cortex.postgres.store import PostgresStore, admit_caller

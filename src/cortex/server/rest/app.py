@@ -10,21 +10,19 @@ from typing import TYPE_CHECKING, Any
 from msgspec import Struct
 from starlette.types import Receive, Scope, Send
 
+from cortex.admin.edge import ReadEdgeHealth, ReadEdgeMetrics
 from cortex.app import App
 from cortex.dispatch.catalog import MEMORY_OPERATIONS, load_operations
 from cortex.dispatch.confinement import confine
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
+from cortex.memory.ops.facts.write import StoreFact
+from cortex.memory.ops.search.search import depends_only_on_cached_result
+from cortex.memory.ops.users.requests import SearchUser
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
-from cortex.ops.facts.write import StoreFact
-from cortex.ops.node.api_keys import ListKeys
-from cortex.ops.node.edge import ReadEdgeHealth, ReadEdgeMetrics
-from cortex.ops.node.people import ListPeople
 from cortex.ops.operation import Request
-from cortex.ops.search.search import depends_only_on_cached_result
-from cortex.ops.users.requests import SearchUser
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
@@ -39,6 +37,8 @@ from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, build_routes
 from cortex.server.rest.sent_replies import describe_reply
+from cortex.trust.ops.people.api_keys import ListKeys
+from cortex.trust.ops.people.people import ListPeople
 
 if TYPE_CHECKING:
     from cortex.server.rest.sync import SyncRoute

@@ -8,11 +8,11 @@ import msgspec
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from cortex.admin.health import Health, ReadHealth
 from cortex.app import App
 from cortex.errors import NotFound, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.context import Caller
-from cortex.ops.node.health import Health, ReadHealth
 from cortex.ops.permissions import Permissions
 from cortex.server import problems
 

@@ -8,9 +8,9 @@ from cortex.db.connect import Tx
 from cortex.db.database import Database
 from cortex.ledger import heads
 from cortex.ledger.findings import UNFORESEEN
-from cortex.ops.ledger.growth import list_heads
 from cortex.server.headers import HEADS
 from cortex.server.request_info import request_info
+from cortex.trust.ops.ledger.growth import list_heads
 
 REQUESTED = (HEADS.encode(), b"1")
 

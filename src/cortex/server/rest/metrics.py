@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from cortex.admin.backup_status import BackupStatus, read_backup_status
 from cortex.app import App
 from cortex.base import metrics, times
 from cortex.base.system.files import stat_or_none
@@ -21,17 +22,16 @@ from cortex.base.version import __version__
 from cortex.db.connect import Tx
 from cortex.errors import CortexError, Forbidden, NotFound
 from cortex.ledger import chain
-from cortex.memory.admission import checker
 from cortex.memory.background import backlog
 from cortex.memory.gate.filters import build_system_filters
-from cortex.ops.node.api_key_cache import ApiKeyAccess
-from cortex.ops.node.backup_status import BackupStatus, read_backup_status
-from cortex.ops.verification import run_history
 from cortex.server import problems
 from cortex.server.authentication import Authenticator, Headers
 from cortex.server.headers import decode_headers, is_local
 from cortex.server.request_info import request_info
-from cortex.votes import log as votes
+from cortex.trust.admission import checker
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
+from cortex.trust.ops.verification import run_history
+from cortex.trust.votes import log as votes
 
 METRICS_READ_SECONDS = 1
 

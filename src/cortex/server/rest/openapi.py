@@ -8,11 +8,11 @@ import msgspec
 
 from cortex.base.version import __version__
 from cortex.errors import BY_KIND, by_kind
-from cortex.ledger.exchange.messages import SyncMessage
 from cortex.ops import file_fields
 from cortex.ops.operation import schema_custom, to_json_pattern
 from cortex.server.problems import STATUSES
 from cortex.server.rest.routes import BY_QUERY, HttpRoute
+from cortex.sync.exchange.messages import SyncMessage
 
 Schema = dict[str, Any]
 

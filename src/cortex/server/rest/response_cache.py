@@ -15,15 +15,15 @@ from starlette.types import Scope
 from cortex.base import limits, metrics, times
 from cortex.base.system.files import locate_restore_plan
 from cortex.documents.following.idle import IdleCheck
-from cortex.memory.activity.events import SentReply
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.runtime.answer_cache import CacheHit
 from cortex.ops.context import Context
-from cortex.ops.node.api_key_cache import ApiKeyAccess
 from cortex.server.headers import AGENT, HOOK, PROJECT, SUBFOLDER
 from cortex.server.request_info import RequestInfo
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import HttpRoute
+from cortex.sessions.activity.events import SentReply
+from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
 
 # The size limits for the whole cache and for one entry, including the requests.
 REPLIES_BYTES_MAX = 8 << 20

@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from cortex.base.user_projects import is_user_project
-from cortex.memory.activity.events import CORRECTION_TOOL, EventKind, FactRef, RecordedEvent, SentReply
 from cortex.memory.model import Fact
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.search import SearchResult
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.briefings import Briefing, Recalled
 from cortex.ops.context import Context
-from cortex.ops.search.hook_request import SelectHookFacts
-from cortex.ops.search.search import SearchResult
 from cortex.server.headers import FOR_MODEL, HOOK
+from cortex.sessions.activity.events import CORRECTION_TOOL, EventKind, FactRef, RecordedEvent, SentReply
 
 _HOOK_HEADER = re.compile(r"([a-z0-9-]{1,64})(?: ([0-9a-f]{8}))?")
 

@@ -8,11 +8,11 @@ from starlette.types import Receive
 
 from cortex.errors import Unavailable
 from cortex.ops.context import Context
-from cortex.ops.sync import compression, key_rules
-from cortex.ops.sync.answer import answer_message
-from cortex.ops.sync.exchange import decode_message, encode_message
 from cortex.server.rest import bodies
 from cortex.server.rest.responses import EncodedResponse
+from cortex.sync.ops.hub import compression, key_rules
+from cortex.sync.ops.hub.answer import answer_message
+from cortex.sync.ops.hub.exchange import decode_message, encode_message
 
 # The limits on concurrently decompressed messages, and on the total size of waiting messages.
 ANSWERING_MAX = 2

@@ -13,10 +13,10 @@ from tests.cluster.sync.sites import Site, wait_for
 from tests.model.sandbox import drive_with_passphrase
 
 import forked
+from cortex.admin.database_file import InitNode
 from cortex.app import open_app
 from cortex.bench.cluster import local_node
 from cortex.bench.cluster.local_cluster import LocalCluster
-from cortex.ops.node.database_file import InitNode
 
 WORKERS = 3
 MEMBERS = 3

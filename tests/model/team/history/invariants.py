@@ -9,7 +9,7 @@ from tests.model.team.history.gateway import Exchange
 from tests.model.team.history.world import ALARMS, FAILED, LEVELS, PROJECT, HistoryWorld, Level, Member
 from tests.model.team.invariants import UNVERIFIED_MARK, read_history_state
 
-from cortex.ops.review.model import REVIEW_ITEMS_MAX
+from cortex.memory.ops.review.model import REVIEW_ITEMS_MAX
 
 # The requests that each hook made before it answered, when clones did not check their server yet.
 HOOK_REQUESTS = {

@@ -16,7 +16,7 @@ from tests.model.team.history.gateway import Gateway
 from tests.model.team.history.hosts import list_entries, query_file, start_host
 from tests.model.team.world import Person, Project, TeamWorld
 
-from cortex.integrations.hooks import command
+from cortex.hooks import command
 
 PROJECT = "acme/shopfront"
 OTHER_PROJECT = "orbit/telescope"

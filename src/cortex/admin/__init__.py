@@ -1,0 +1,1 @@
+"""Operations on a database as a whole: init, status, doctor, health and reindex."""

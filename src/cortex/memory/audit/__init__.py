@@ -1,0 +1,1 @@
+"""The audit's rules, which find secrets, contradictions, junk and outdated facts."""

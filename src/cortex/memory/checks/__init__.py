@@ -1,1 +1,0 @@
-"""Checks of facts for secrets, contradictions, junk, and texts that do not match the ledger."""

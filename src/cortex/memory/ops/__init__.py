@@ -1,0 +1,1 @@
+"""The operations on facts: storing, searching, reviewing, exporting and erasing them."""

@@ -1,1 +1,0 @@
-"""Operations on the database and its server: status, backup, doctor, API keys and health."""

@@ -1,1 +1,0 @@
-"""Records that several groups of operations share: API keys, the hub, devices, the cluster and workspaces."""

@@ -1,1 +1,0 @@
-"""Search indexes and the embedding models that fill them."""

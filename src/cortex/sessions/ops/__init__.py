@@ -1,0 +1,1 @@
+"""The operations on agent sessions: their activity, episodes and kept turns."""

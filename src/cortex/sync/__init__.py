@@ -1,0 +1,1 @@
+"""Facts on several machines: a hub and its devices, a cluster on etcd, and subscriptions."""

@@ -1,0 +1,1 @@
+"""Trust in facts: votes, admission to reviewed projects, access, verification and checks."""

@@ -1,0 +1,1 @@
+"""The records of API keys and sign-ins."""

@@ -1,0 +1,1 @@
+"""The operations on votes, agents, people, admission and both ledgers."""

@@ -1,0 +1,1 @@
+"""The operations and steps of reviewed projects."""

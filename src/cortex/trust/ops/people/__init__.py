@@ -1,0 +1,1 @@
+"""The operations on a server's people and their API keys."""

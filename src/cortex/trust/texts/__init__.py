@@ -1,0 +1,1 @@
+"""Verification of the stored texts against both ledgers."""
