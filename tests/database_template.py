@@ -15,8 +15,8 @@ from cortex.db import database, migrate
 
 # Other folders, such as db, backup and disks, test creation and migration themselves.
 FOLDERS = {
-    "cli", "client", "cluster", "code", "importers", "integrations", "learning", "ledger", "mcp", "memory", "ops",
-    "promises", "server", "votes",
+    "admin", "cli", "client", "code", "documents", "hooks", "integrations", "ledger", "mcp", "memory", "ops", "promises",
+    "server", "sessions", "sync", "trust",
 }  # fmt: skip
 
 # The migrations draw these values, which must differ between databases.

@@ -5,9 +5,9 @@ from contextlib import closing
 import apsw
 import pytest
 from tests.cli.argv import drive
-from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store
 from tests.promises.test_restore_changes import decide
+from tests.sync.hub.sites import Site
 
 from cortex.cli import terminal
 

@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from tests.learning.mock_model import RawResponse, serve_replies
+from tests.sessions.learning.mock_model import RawResponse, serve_replies
 
 from cortex.base.providers.causes import ProviderError, ProviderLabel
 from cortex.base.providers.client import ProviderClient

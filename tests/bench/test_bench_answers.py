@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.learning.mock_model import RawResponse, serve_replies
+from tests.sessions.learning.mock_model import RawResponse, serve_replies
 
 import forked
 from cortex.bench import suites

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.learning.mock_model import serve_replies
-from tests.learning.scripted_model import is_tidy_request, propose, write_reply
-from tests.learning.transcript_files import write_transcript
+from tests.sessions.learning.mock_model import serve_replies
+from tests.sessions.learning.scripted_model import is_tidy_request, propose, write_reply
+from tests.sessions.learning.transcript_files import write_transcript
 
 from cortex.cli import terminal
 

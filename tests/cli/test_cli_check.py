@@ -3,8 +3,11 @@
 import json
 
 import pytest
-from tests.checking import checkers
-from tests.checking.checkers import (
+from tests.cli.learners import answer_questions
+from tests.cli.teams import Team
+from tests.sessions.learning.mock_model import RawResponse
+from tests.trust.checking import checkers
+from tests.trust.checking.checkers import (
     CONFIG,
     RETRIES,
     RULES,
@@ -19,9 +22,6 @@ from tests.checking.checkers import (
     push_files,
     write_files,
 )
-from tests.cli.learners import answer_questions
-from tests.cli.teams import Team
-from tests.learning.mock_model import RawResponse
 
 model = checkers.model
 pytestmark = pytest.mark.usefixtures("model")

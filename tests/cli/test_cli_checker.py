@@ -4,8 +4,10 @@ import subprocess
 import sys
 
 import pytest
-from tests.checking import checkers
-from tests.checking.checkers import (
+from tests.cli.test_cli_project_documents import SHOP, brief
+from tests.cli.test_cli_project_documents import company as company  # noqa: PLC0414 - a fixture
+from tests.trust.checking import checkers
+from tests.trust.checking.checkers import (
     CONFIG,
     RETRIES,
     RIGHT_PORT,
@@ -19,8 +21,6 @@ from tests.checking.checkers import (
     push_files,
     write_files,
 )
-from tests.cli.test_cli_project_documents import SHOP, brief
-from tests.cli.test_cli_project_documents import company as company  # noqa: PLC0414 - a fixture
 
 from cortex import verify
 

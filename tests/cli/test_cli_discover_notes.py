@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from tests.cli.teams import Team, Teammate
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex.memory.ops.facts.read import ListFacts
 

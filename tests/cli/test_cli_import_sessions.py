@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 
 SESSIONS = 4
 

@@ -8,7 +8,7 @@ from tests.cli.argv import run
 from tests.cli.learners import answer_questions, cortex, read_json, say
 from tests.cli.test_cli_install import tree
 from tests.cli.test_cli_install_consent import SETTINGS, install, topics, write
-from tests.learning.transcript_files import CLIENTS
+from tests.sessions.learning.transcript_files import CLIENTS
 
 from cortex.cli import terminal
 from cortex.integrations import clients, config_paths, hooks_entry

@@ -26,8 +26,8 @@ from tests.cli.learners import (
     read_learning,
     say,
 )
-from tests.learning.mock_model import CutOff, RawResponse
-from tests.learning.scripted_model import cite, is_tidy_request, propose, write_reply
+from tests.sessions.learning.mock_model import CutOff, RawResponse
+from tests.sessions.learning.scripted_model import cite, is_tidy_request, propose, write_reply
 
 import forked
 from cortex.cli import thin_client

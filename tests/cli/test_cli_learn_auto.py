@@ -9,8 +9,8 @@ import pytest
 from msgspec import structs
 from tests.cli import learners
 from tests.cli.learners import PNPM, TABS, cortex, list_learned, read_json, read_learning
-from tests.learning.mock_model import RawResponse
-from tests.learning.scripted_model import cite, is_tidy_request, write_reply
+from tests.sessions.learning.mock_model import RawResponse
+from tests.sessions.learning.scripted_model import cite, is_tidy_request, write_reply
 
 from cortex import settings
 from cortex.base import times, token_count

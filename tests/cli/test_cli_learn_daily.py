@@ -20,7 +20,7 @@ from tests.cli.learners import (
     read_learning,
     say,
 )
-from tests.learning.mock_model import RawResponse
+from tests.sessions.learning.mock_model import RawResponse
 
 import forked
 from cortex import settings

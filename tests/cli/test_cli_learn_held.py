@@ -4,7 +4,7 @@ import pytest
 from tests.cli import learners
 from tests.cli.learners import PNPM, TABS, answer_questions, cortex, list_learned, read_json, say
 from tests.cli.test_cli_review import start_review
-from tests.learning.scripted_model import is_tidy_request, propose, write_reply
+from tests.sessions.learning.scripted_model import is_tidy_request, propose, write_reply
 
 model = learners.model
 

@@ -9,7 +9,7 @@ import pytest
 from tests.cli import learners
 from tests.cli.learners import PNPM, TABS, cortex, install_fake_claude, say
 from tests.cli.test_cli_learn_daily import agree, pass_a_day, run_daily
-from tests.learning.transcript_files import write_transcript
+from tests.sessions.learning.transcript_files import write_transcript
 
 model = learners.model
 

@@ -6,8 +6,8 @@ import shlex
 import httpx2
 import pytest
 from tests.cli.teams import Team, Teammate
-from tests.cluster.sync.sites import Site
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex import requests as r

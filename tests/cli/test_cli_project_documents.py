@@ -12,7 +12,7 @@ import pytest
 from starlette.types import ASGIApp, Receive, Scope, Send
 from tests.cli.teams import Team, Teammate, run_git
 from tests.cli.test_cli_published import DISCOVER, NEW, OLD, OLD_TEXTS, follow_advice, publish, shorten, write
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 import forked
 from cortex import settings

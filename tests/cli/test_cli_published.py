@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.cli.teams import Team, Teammate, run_git
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex.documents.following import files
 from cortex.memory.ops.facts.read import ListFacts

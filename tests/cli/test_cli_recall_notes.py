@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 
 RULES = "# Money\n\nAmounts are integer cents.\n\n# Tests\n\nRun the linter before each commit.\n"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.votes.test_admin_key import EASY
+from tests.trust.votes.test_admin_key import EASY
 
 import cortex
 import forked

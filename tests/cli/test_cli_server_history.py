@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import asdict
 from tests.cli.test_cli_project_documents import SHOP, run_hook
 from tests.cli.witnessed import MARK, WitnessedCompany, read_state
-from tests.cluster.sync.sites import wait_for
+from tests.sync.hub.sites import wait_for
 
 from cortex.client.history import record
 from cortex.memory.ops.facts.write_fates import mark_write

@@ -9,7 +9,7 @@ from urllib.parse import unquote_plus
 import httpx2
 import pytest
 from tests.cli.argv import drive
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex import settings
 from cortex.settings.connections import Connection, update_connections

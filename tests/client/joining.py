@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 SHOP = "acme/shop"
 RULES = (

@@ -4,7 +4,7 @@ from contextlib import ExitStack
 
 import httpx2
 import pytest
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex.server.headers import FOR_MODEL

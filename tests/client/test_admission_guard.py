@@ -181,7 +181,7 @@ ATTEMPTS = {
     "vote_ledger.checkpoint": [lambda a: (a.ben.vote(a.rule, 1), a.ben.vote_checkpoint())],
     "vote_ledger.prove": [lambda a: a.ben.prove_vote(a.ben.vote(a.rule, 1).vote_id)],
 }
-# A device's uploads are tested in tests/cluster/sync/test_project_policy.py.
+# A device's uploads are tested in tests/sync/hub/test_project_policy.py.
 SYNC_OPERATIONS = {"hub.sync"}
 
 

@@ -5,7 +5,7 @@ import json
 import pytest
 from tests.client.reviewed import NEW, PROMPTS, RULE, SHOP, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
-from tests.learning.scripted_model import LearningProject
+from tests.sessions.learning.scripted_model import LearningProject
 
 from cortex.errors import Forbidden
 from cortex.memory.ops.facts.write import NewFact

@@ -8,10 +8,10 @@ import httpx2
 import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
-from tests.cluster.sync.sites import Site
 from tests.mcp.client import START as START_SERVER
 from tests.mcp.client import Client as Agent
 from tests.mcp.client import ToolError, start_process
+from tests.sync.hub.sites import Site
 
 import cortex
 import forked

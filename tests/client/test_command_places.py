@@ -9,7 +9,7 @@ from itertools import islice
 import httpx2
 import pytest
 from tests.client.connected import SHOP, laptop
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 import forked
 from cortex.cli import exit_codes

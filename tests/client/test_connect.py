@@ -8,7 +8,7 @@ from contextlib import closing
 import pytest
 from tests.client import joining
 from tests.client.joining import RULES, SHOP, find_files
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 import cortex
 import forked

@@ -10,7 +10,7 @@ import pytest
 from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop
 from tests.client.joining import ana, server
-from tests.learning.scripted_model import LearningProject, cite, is_tidy_request, propose, write_reply
+from tests.sessions.learning.scripted_model import LearningProject, cite, is_tidy_request, propose, write_reply
 
 import cortex
 from cortex import settings

@@ -5,7 +5,7 @@ import json
 import pytest
 from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop
-from tests.votes.test_admin_key import EASY
+from tests.trust.votes.test_admin_key import EASY
 
 import cortex
 from cortex import settings

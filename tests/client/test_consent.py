@@ -5,7 +5,7 @@ import json
 import pytest
 from tests.client import joining
 from tests.client.joining import SHOP, Joiner, find_files
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 
 import cortex
 from nodes import run_server

@@ -8,7 +8,7 @@ import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
 from tests.client.test_audience import start_agent
-from tests.cluster.sync.sites import Site, wait_for
+from tests.sync.hub.sites import Site, wait_for
 
 import cortex
 from cortex import requests as r

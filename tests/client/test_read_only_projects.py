@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from tests.client.connected import SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
-from tests.cluster.sync.sites import Site, wait_for
+from tests.sync.hub.sites import Site, wait_for
 
 import cortex
 from cortex.base import ids

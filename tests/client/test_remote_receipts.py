@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Any
 
-from tests.votes.vote_backups import make_backup, restore_backup
+from tests.trust.votes.vote_backups import make_backup, restore_backup
 
 from cortex.base import times
 from cortex.client import agent_keys

@@ -2,7 +2,7 @@
 
 from tests.client.reviewed import NEW, RULE, WIKI, WRONG, list_briefed
 from tests.client.reviewed import team as team  # noqa: PLC0414 - a fixture
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex.backup.restore_database import restore
 from cortex.base.progress import ignore_progress

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 from tests.cli.argv import drive
 from tests.client.connected import DIARY, PAY, SHOP, laptop  # noqa: F401
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex.hooks import command, hub_sync
 from cortex.requests import ExportLedger, RevokeKey

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.deploy.mirrors import SIMILAR_FACTS, Mirror
-from tests.memory.replication import replicas
-from tests.ops.cache_workload import PROJECTS, CacheWorkload
+from tests.memory.ops.cache_workload import PROJECTS, CacheWorkload
+from tests.sync.replication import replicas
 
 from cortex.backup.mirror import commands
 from cortex.backup.restore_database import restore

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from agent_sessions import AgentSession
-from homes import Home
+from tests.hooks.homes import Home
+from tests.sessions.agent_sessions import AgentSession
 
 import cortex
 from cortex.errors import Conflict

@@ -10,12 +10,12 @@ from contextlib import closing, suppress
 from urllib.parse import unquote_plus
 
 import pytest
-from agent_sessions import AgentSession
 from msgspec import inspect
 from tests.cli.argv import drive
-from tests.learning.mock_model import serve_replies
-from tests.learning.transcript_files import write_transcript
 from tests.mcp.client import connect_client
+from tests.sessions.agent_sessions import AgentSession
+from tests.sessions.learning.mock_model import serve_replies
+from tests.sessions.learning.transcript_files import write_transcript
 
 import cortex
 import forked

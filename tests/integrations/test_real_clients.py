@@ -15,8 +15,8 @@ import pytest
 from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
 from tests.cli.conftest import CLIENT_FOLDER_VARIABLES
+from tests.hooks.teams import TEAM_FACT, Team
 from tests.integrations.model_apis import ScriptedModel, serve_model
-from tests.integrations.teams import TEAM_FACT, Team
 
 import forked
 from cortex.base import token_count

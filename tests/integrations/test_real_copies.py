@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from tests.cli.argv import run as run_cli
 from tests.integrations import test_real_clients as real
-from tests.integrations.conversations import open_claude, open_codex, open_gemini
 from tests.integrations.model_apis import ScriptedModel
 from tests.integrations.test_real_clients import needs_client, wait_for_saves
 from tests.integrations.test_real_sessions import list_tagged, read_output
+from tests.sessions.conversations import open_claude, open_codex, open_gemini
 
 RULE = "From now on, send the alder invoices on Wednesdays."
 TOPICS = ("alder", "birch", "cedar", "hazel", "larch")

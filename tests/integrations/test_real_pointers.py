@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from homes import list_pointers
 from tests.cli.argv import run as run_cli
+from tests.hooks.homes import list_pointers
 from tests.integrations import test_real_clients as real
 from tests.integrations.model_apis import ScriptedModel, ToolCall, serve_model
 from tests.integrations.test_real_clients import needs_client

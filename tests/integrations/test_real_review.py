@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
+from tests.hooks.teams import TEAM_FACT, Team
 from tests.integrations.model_apis import serve_model
-from tests.integrations.teams import TEAM_FACT, Team
 from tests.integrations.test_real_clients import build_environ, install, needs_client, use_patient_hooks
 from tests.integrations.test_real_clients import cortex as run_cortex
 from tests.integrations.test_real_clients import home as home  # noqa: PLC0414 - a fixture

@@ -8,10 +8,10 @@ import pytest
 from tests.cli.argv import drive
 from tests.cli.argv import run as run_cli
 from tests.integrations import test_real_clients as real
-from tests.integrations.conversations import Conversation, open_claude, open_codex
 from tests.integrations.model_apis import serve_model
 from tests.integrations.test_real_clients import needs_client, wait_for_saves
 from tests.integrations.test_real_handover import read_request
+from tests.sessions.conversations import Conversation, open_claude, open_codex
 
 pytestmark = [needs_client("claude"), needs_client("codex")]
 

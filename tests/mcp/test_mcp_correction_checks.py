@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 
 import pytest
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex import requests as r
 from cortex.app import App, open_app

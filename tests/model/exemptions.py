@@ -12,7 +12,7 @@ _NAMES_BY_REASON = {
     ),
     "It changes only vectors or the query cache. The model runs without an embedder.": "memory.embed edge.invalidate",
     "It records a suggestion, and no fact changes.": "review.propose",
-    "It needs a user's view, and stores with the code of `fact.store_batch`. See tests/learning.": "message.learn",
+    "It needs a user's view, and stores with the code of `fact.store_batch`. See tests/sessions/learning.": "message.learn",
     "It runs `fact.forget_many` in users' views. See tests/client.": "message.forget message.expire",
     "It only sends other operations' requests in a user's view. See tests/client.": (
         "user.add user.store user.retract user.revise user.delete user.erase user.erase_messages user.learn_reply"
@@ -22,13 +22,13 @@ _NAMES_BY_REASON = {
     "It lets a person sign in, and no fact changes.": "people.allow",
     "It changes no fact. tests/model/admission covers reviewed projects.": "project.set",
     "It changes no fact. tests/client/test_includes.py covers it.": "project.include",
-    "It changes only a copy of another server's project. See tests/subscriptions.": (
+    "It changes only a copy of another server's project. See tests/sync/subscriptions.": (
         "project.subscribe project.unsubscribe"
     ),
     "It needs etcd. Members exchange facts with the same code as a hub and its device.": (
         "cluster.init cluster.token cluster.join cluster.leave"
     ),
-    "It repairs a forked log, a wrong clock or a refused entry. The model has none; tests/cluster/sync does.": (
+    "It repairs a forked log, a wrong clock or a refused entry. The model has none; tests/sync/hub does.": (
         "cluster.rejoin node.repair_clock hub.admit"
     ),
     "It needs the code worker. The only fact that it can store is an episode, with the code of `episode.record`.": (

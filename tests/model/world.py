@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tests.cluster.sync.sites import Site
 from tests.model.expected import State, Statement
 from tests.model.sandbox import Sandbox
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex.hooks import error_log

@@ -13,8 +13,8 @@ from pathlib import Path
 import httpx2
 import pytest
 from tests.cli.argv import drive
-from tests.cluster.sync.sites import Site, wait_for
 from tests.mcp import network_clients
+from tests.sync.hub.sites import Site, wait_for
 
 import cortex
 from cortex import settings

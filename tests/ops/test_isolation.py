@@ -421,7 +421,7 @@ ASKED: dict[str, list[Request[Any]]] = {
 
 
 def test_every_operation_for_limited_callers_is_covered() -> None:
-    # tests/learning/test_user_learning.py and tests/client/test_message_life.py check their isolation.
+    # tests/sessions/learning/test_user_learning.py and tests/client/test_message_life.py check their isolation.
     need_view = {
         "message.unread",
         "message.learn",
@@ -430,7 +430,7 @@ def test_every_operation_for_limited_callers_is_covered() -> None:
         "message.forget",
         "message.expire",
     }
-    # Its checkpoints cover the whole ledger. tests/subscriptions checks that it sends nothing else of other projects.
+    # Its checkpoints cover the whole ledger. tests/sync/subscriptions checks that it sends nothing else of other projects.
     need_view.add("project.feed")
     need_view.add("ledger.growth")  # likewise, in tests/cli/test_cli_server_history.py
     # tests/client/test_user_routes.py checks these.

@@ -11,9 +11,9 @@ from typing import Any
 import apsw
 import pytest
 from tests.cli.teams import run_git
-from tests.cluster.sync.sites import Site
 from tests.promises.test_imported_files import FILES, OTHER, each_format
 from tests.promises.test_releases import Installation
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex.documents.imports.document_updates import DocumentUpdate

@@ -8,8 +8,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from tests.cluster.sync.sites import Site
 from tests.model.world import World
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex.errors import CortexError, NotFound, RevisionConflict, Unavailable

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 from tests.mcp.client import connect_client
 from tests.server.dashboard.dashboard_client import Visitor
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Teammate
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 
 from cortex.memory.facts.personal_preferences import is_for_all_projects
 from nodes import run_server

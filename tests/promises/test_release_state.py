@@ -6,9 +6,9 @@ from contextlib import closing, contextmanager
 
 import apsw
 import pytest
-from tests.learning.scripted_model import propose, write_reply
-from tests.learning.transcript_files import write_transcript
 from tests.promises.test_releases import Installation
+from tests.sessions.learning.scripted_model import propose, write_reply
+from tests.sessions.learning.transcript_files import write_transcript
 
 from cortex.db import migrate
 from cortex.memory import state_records as records

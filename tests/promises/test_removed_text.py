@@ -8,9 +8,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from tests.cluster.sync.sites import Site
 from tests.model.world import World
 from tests.promises.test_histories import ILL, import_office, import_text, list_texts, opens_at
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex.base import times

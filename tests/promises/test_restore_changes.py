@@ -6,8 +6,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, destroy_root_page, find_id, list_texts, set_up_machine, store, write_note
+from tests.sync.hub.sites import Site
 
 import cortex
 from cortex import requests

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from tests.cli.argv import drive
-from tests.cluster.sync.sites import Site
 from tests.promises.restoring import ask, read_files, run_hook, set_up_machine, store, write_note
+from tests.sync.hub.sites import Site
 
 from cortex import settings
 from cortex.settings import state_files

@@ -4,8 +4,8 @@ import socket
 from contextlib import closing
 
 import pytest
-from tests.learning.transcript_files import write_transcript
 from tests.resident.machines import Machine, wait_until
+from tests.sessions.learning.transcript_files import write_transcript
 
 import local_model
 from cortex.base.system import file_lock

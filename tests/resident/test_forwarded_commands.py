@@ -14,7 +14,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from tests.integrations.teams import TEAM_FACT, Team
+from tests.hooks.teams import TEAM_FACT, Team
 from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, Outcome, has_open, wait_until
 

@@ -8,8 +8,8 @@ import httpx2
 import pytest
 from tests.client.connected import DIARY, SHOP
 from tests.client.connected import laptop as laptop  # noqa: PLC0414 - a fixture
-from tests.cluster.sync.sites import Site, wait_for
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
+from tests.sync.hub.sites import Site, wait_for
 
 import cortex
 import forked

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx2
-from tests.integrations.homes import Home
+from tests.hooks.homes import Home
 from tests.server.dashboard.dashboard_client import Visitor
 
 from cortex import requests as r

@@ -5,14 +5,14 @@ import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from tests.learning.scripted_model import is_tidy_request, propose, write_reply
-from tests.learning.transcript_files import write_transcript
 from tests.model.actions.agents import save_session, write_turn
 from tests.model.actions.facts import find_review_item
 from tests.model.actions.registry import NothingToDoError, action, select_current, select_statements
 from tests.model.expected import State, Statement, find_markers, write_sentence
 from tests.model.invariants import require_none
 from tests.model.world import World
+from tests.sessions.learning.scripted_model import is_tidy_request, propose, write_reply
+from tests.sessions.learning.transcript_files import write_transcript
 
 from cortex import settings
 from cortex.client.learning import open_target

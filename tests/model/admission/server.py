@@ -7,8 +7,8 @@ from typing import Any
 
 import httpx2
 from starlette.types import Receive, Scope, Send
-from tests.cluster.sync.sites import Site
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
+from tests.sync.hub.sites import Site
 
 from cortex.mcp.transports.build import build_http_app
 from cortex.memory.embed.stub import WordEmbedder

@@ -7,7 +7,7 @@ from urllib.parse import unquote_to_bytes, urlsplit
 
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-from tests.cluster.sync.sites import Site
+from tests.sync.hub.sites import Site
 
 from cortex.db.connect import connect_reader
 from cortex.sync.ops.hub.compression import inflate

@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 import pytest
 from dashboard_client import Elements, Visitor
-from tests.votes.test_admin_key import EASY
-from tests.votes.test_person_votes import lock_admin_key
+from tests.trust.votes.test_admin_key import EASY
+from tests.trust.votes.test_person_votes import lock_admin_key
 
 from cortex import requests as r
 from cortex.base import limits

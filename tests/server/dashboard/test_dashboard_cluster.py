@@ -7,7 +7,7 @@ from pathlib import Path
 import apsw
 import pytest
 from dashboard_client import Elements, Visitor
-from tests.memory.replication.test_merged_memories import Pair, collide, sync
+from tests.sync.replication.test_merged_memories import Pair, collide, sync
 
 from cortex import requests as r
 from embedders import MemoryFactory

@@ -11,8 +11,8 @@ import httpx2
 import pytest
 from dashboard_client import Elements, Visitor
 from local_dashboard import start_dashboard
-from tests.integrations.homes import Home
-from tests.memory.replication.test_merged_memories import collide
+from tests.hooks.homes import Home
+from tests.sync.replication.test_merged_memories import collide
 
 from cortex import requests as r
 from cortex.base import times

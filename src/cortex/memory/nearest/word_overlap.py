@@ -24,7 +24,7 @@ _CANDIDATES_FILTERED = 150
 _CANDIDATES_COMPARED = 20
 # Comparing all texts of projects up to this size is faster than looking up words in the index of a large database.
 _ROWS_COMPARED_MAX = 40
-# Tuned on tests/ops/updated_facts.txt. One shared word is enough only if both texts start with it or are short.
+# Tuned on tests/memory/ops/updated_facts.txt. One shared word is enough only if both texts start with it or are short.
 _OVERLAP_MIN = 0.35
 _ONE_WORD_OVERLAP_MIN = 0.45
 # A pair of competing tools counts as this many shared words.

@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 import apsw
 import httpx2
 import pytest
-from tests.cluster.sync.sites import Site, wait_for
 from tests.model.sandbox import drive_with_passphrase
+from tests.sync.hub.sites import Site, wait_for
 
 import forked
 from cortex.admin.database_file import InitNode

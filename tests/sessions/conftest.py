@@ -1,0 +1,3 @@
+"""Fixtures for the tests of agent sessions."""
+
+from tests.hooks.conftest import home, team  # noqa: F401 - fixtures
