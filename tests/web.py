@@ -6,8 +6,7 @@ import httpx2
 
 from cortex.server.authentication import Authenticator
 from cortex.server.host_check import HostCheck
-from cortex.server.observe.access_log import AccessLog
-from cortex.server.observe.middleware import RequestObserver
+from cortex.server.observe.middleware import AccessLog, RequestObserver
 from cortex.server.rest.app import Rest
 from cortex.server.router import PathRouter
 from cortex.trust.ops.people.api_keys import CreateKey, NewApiKey

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from cortex.base.version import DISTRIBUTION, __version__
-from cortex.integrations import clients, hooks_entry, learn_skill, mcp_entry
+from cortex.integrations import clients, hooks_entry, installation, mcp_entry
 from cortex.integrations.hook_options import PLUGIN
 from cortex.mcp.initialize import TITLE
 from cortex.mcp.learn_text import compose_learn_text
@@ -41,12 +41,12 @@ def build_plugin(name: str, manifest_folder: str, **manifest: Any) -> dict[str, 
 
 
 def build_skills() -> dict[str, str]:
-    head = learn_skill.format_front_matter("learn")
+    head = installation.format_front_matter("learn")
     skills = {
         f"plugins/{name}/skills/learn/SKILL.md": head + compose_learn_text(name, [PROGRAM], {})
         for name in ("claude-code", "codex")
     }
-    return skills | {f"plugins/codex/skills/learn/{learn_skill.CODEX_POLICY_FILE}": learn_skill.CODEX_POLICY}
+    return skills | {f"plugins/codex/skills/learn/{installation.CODEX_POLICY_FILE}": installation.CODEX_POLICY}
 
 
 def build_marketplaces() -> dict[str, Any]:

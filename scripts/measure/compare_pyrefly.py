@@ -17,7 +17,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.accuracy import build_tree
 from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.units import UnitId

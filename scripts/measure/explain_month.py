@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from cortex.bench import table
-from cortex.bench.month import records, suite
-from cortex.bench.month.scoring import JudgedQuestion
-from cortex.bench.month.story import Story, read_story
+from cortex.bench.month import suite
+from cortex.bench.month.story import AGENTS, ORDER, PLAYED, PlayOrder, Story, read_order, read_story
+from cortex.bench.month.suite import JudgedQuestion
 from cortex.errors import CortexError
 
 
@@ -37,18 +37,18 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
     parser.add_argument("--story", type=Path, help="default: the development story")
-    parser.add_argument("--agent", choices=records.AGENTS, help="default: noisy")
+    parser.add_argument("--agent", choices=AGENTS, help="default: noisy")
     parser.add_argument("--all", action="store_true", help="also explain the questions that were answered")
     parser.add_argument("--verbose", action="store_true", help="show every line of the briefing too")
     options = parser.parse_args()
     folder = options.folder / "month"
-    if not (folder / records.PLAYED).exists():
+    if not (folder / PLAYED).exists():
         story = read_story(options.story or suite.STORIES / "development.json")
-        if (folder / records.ORDER).exists():
+        if (folder / ORDER).exists():
             shutil.rmtree(folder)  # left by an interrupted run
         options.folder.mkdir(parents=True, exist_ok=True)
-        suite.play_story(records.PlayOrder(story=story, agent=options.agent or "noisy"), folder)
-    order = records.read_order(folder)
+        suite.play_story(PlayOrder(story=story, agent=options.agent or "noisy"), folder)
+    order = read_order(folder)
     if options.agent not in {None, order.agent} or (options.story and read_story(options.story) != order.story):
         parser.error(
             f"{options.folder} already contains {order.story.name} with the {order.agent} agent; use another folder"

@@ -2,7 +2,7 @@
 
 import sys
 
-from cortex.bench.code.call_cases import list_languages, score_language
+from cortex.bench.code.accuracy import list_languages, score_language
 
 for language in sys.argv[1:] or list_languages():
     score = score_language(language)

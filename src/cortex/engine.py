@@ -18,13 +18,13 @@ from cortex.admin.database_file import read_figures
 from cortex.app import App
 from cortex.base import limits
 from cortex.base.system.blocking import has_running_loop
-from cortex.client import temporary_memory
+from cortex.client import lifetime
 from cortex.client.opening import open_routed_app
 from cortex.documents.formats.cortex4 import facts as cortex4_facts
 from cortex.errors import Invalid, NotFound
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.facts import counts
-from cortex.memory.facts.fact_numbers import get_fact_number
+from cortex.memory.facts.lookup import get_fact_number
 from cortex.memory.model import Fact
 from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.ops.facts.read import ListFacts, ShowFact
@@ -134,7 +134,7 @@ class CortexEngine:
             flags["readers"] = min(max_connections, READERS_SETTING_MAX)
         self._flags = {name: value for name, value in flags.items() if value is not None}
         # A temporary database gets a new folder, and so new settings, each time it opens.
-        self._settings = None if db_path == temporary_memory.NAME else settings.load(flags=self._flags)
+        self._settings = None if db_path == lifetime.TEMPORARY_NAME else settings.load(flags=self._flags)
         if self._settings is not None and self._settings.url is not None:
             raise Invalid(
                 "CortexEngine cannot connect to a server, but the setting url is set",
@@ -271,7 +271,7 @@ class CortexEngine:
     def _open(self) -> tuple[App, BlockingPortal]:
         with self._lock:
             if self._running is None:
-                config = self._settings or temporary_memory.make_settings(self._flags, {}, self._resources)
+                config = self._settings or lifetime.make_settings(self._flags, {}, self._resources)
                 app = open_routed_app(config, face="python")
                 self._resources.callback(app.close)
                 self._running = app, self._resources.enter_context(start_blocking_portal())

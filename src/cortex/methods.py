@@ -89,10 +89,9 @@ from cortex.memory.state_records import HubInfo
 from cortex.memory.versions.dismissals import DismissalList
 from cortex.ops.operation import Request
 from cortex.sessions.ops.activity.model import Activity, ListActivity, LookUpToldFacts, ToldFacts, ToldRevision
-from cortex.sync.ops.cluster.check import CheckCluster, ClusterCheck
 from cortex.sync.ops.cluster.conflicts import ConflictList, ListConflicts, SettleConflict, SettledConflict
 from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
-from cortex.sync.ops.cluster.rejoin import RejoinCluster, Rejoined
+from cortex.sync.ops.cluster.peer_probes import CheckCluster, ClusterCheck, RejoinCluster, Rejoined
 from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.sync.ops.hub.admit import AdmitEntries, AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
@@ -105,8 +104,15 @@ from cortex.sync.state.cluster import ClusterNodes, ClusterStatus, JoinToken, Me
 from cortex.sync.subscriptions.feed import Feed
 from cortex.trust.ops.admission.project_policy import ProjectPolicy, SetProject
 from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus, LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
-from cortex.trust.ops.agents.agents import AddAgent, AgentList, AgentView, ListAgents, ShowAgent
-from cortex.trust.ops.agents.history import AgentHistory, ReadAgentHistory
+from cortex.trust.ops.agents.agents import (
+    AddAgent,
+    AgentHistory,
+    AgentList,
+    AgentView,
+    ListAgents,
+    ReadAgentHistory,
+    ShowAgent,
+)
 from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.trust.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
 from cortex.trust.ops.ledger.checkpoints import CheckpointList, ListCheckpoints

@@ -44,7 +44,6 @@ from cortex.memory.ops.search.hook_request import SelectHookFacts
 from cortex.memory.ops.search.model import PullModel, ReadModelStatus
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.memory.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
 from cortex.memory.ops.users.listing import ListUsers
 from cortex.memory.ops.users.requests import (
     AddUserMessages,
@@ -54,6 +53,8 @@ from cortex.memory.ops.users.requests import (
     EraseUser,
     EraseUserMessages,
     ExportUser,
+    ExportUserLedger,
+    GetUserCheckpoint,
     ListUserFacts,
     ListUserMessages,
     ListUserThreads,
@@ -64,12 +65,12 @@ from cortex.memory.ops.users.requests import (
     SearchUser,
     ShowUserFact,
     StoreUserFact,
+    VerifyUser,
 )
 from cortex.sessions.ops.activity.model import ListActivity, LookUpToldFacts, ToldRevision
-from cortex.sync.ops.cluster.check import CheckCluster
 from cortex.sync.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
-from cortex.sync.ops.cluster.rejoin import RejoinCluster
+from cortex.sync.ops.cluster.peer_probes import CheckCluster, RejoinCluster
 from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
 from cortex.sync.ops.hub.admit import AdmitEntries
 from cortex.sync.ops.hub.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
@@ -79,8 +80,7 @@ from cortex.sync.ops.subscriptions.operations import Subscribe, Unsubscribe
 from cortex.sync.ops.subscriptions.publishing import ReadFeed
 from cortex.trust.ops.admission.project_policy import SetProject
 from cortex.trust.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin, UnlockAdmin
-from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ShowAgent
-from cortex.trust.ops.agents.history import ReadAgentHistory
+from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ReadAgentHistory, ShowAgent
 from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
 from cortex.trust.ops.ledger.checkpoints import ListCheckpoints

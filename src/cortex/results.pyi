@@ -146,9 +146,15 @@ from cortex.memory.ops.review.model import (
 from cortex.memory.ops.search.embed import Embedded
 from cortex.memory.ops.search.model import ModelStatus, ModelSummary, PulledModel
 from cortex.memory.ops.search.search import SearchResult
-from cortex.memory.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
 from cortex.memory.ops.users.listing import UserPage, UserSummary
-from cortex.memory.ops.users.requests import LearningOutcome, LearningPrompt, UserExportPage
+from cortex.memory.ops.users.requests import (
+    LearningOutcome,
+    LearningPrompt,
+    UserCheckpoint,
+    UserExportPage,
+    UserLedger,
+    UserVerification,
+)
 from cortex.memory.projects.projects import ProjectRename
 from cortex.memory.prompts.hook_query import Correction, HookFacts, PromptEmbedding, PromptScores, TermCounts
 from cortex.memory.recall.briefings import Briefing, Recalled
@@ -161,7 +167,7 @@ from cortex.memory.state_records import HubInfo, HubRule, IncludeRule
 from cortex.memory.versions.dismissals import Dismissal, DismissalList
 from cortex.ops.code_files import WorkspaceFigures
 from cortex.sessions.episodes.model import Episode, WorkPattern
-from cortex.sessions.kept.opened import ConversationPart, OpenedConversation, ShownTurn
+from cortex.sessions.kept.conversations import ConversationPart, OpenedConversation, ShownTurn
 from cortex.sessions.learned.records import Quote
 from cortex.sessions.learned.status import DailyLearning, LastLearnRun, LearningStatus, MessageLearning
 from cortex.sessions.learning.model import LearnedFact, LearnReport, MarkedFact, UserLearnReport
@@ -178,9 +184,8 @@ from cortex.sessions.ops.activity.model import (
     ToldRevision,
 )
 from cortex.sessions.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
-from cortex.sync.ops.cluster.check import ClusterCheck, PeerCheck
 from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, FactConflict, SettledConflict
-from cortex.sync.ops.cluster.rejoin import Rejoined, RejoinedLog
+from cortex.sync.ops.cluster.peer_probes import ClusterCheck, PeerCheck, Rejoined, RejoinedLog
 from cortex.sync.ops.hub.admit import AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced
 from cortex.sync.ops.hub.hub_status import HubStatus, RefusedVote
@@ -197,17 +202,15 @@ from cortex.sync.subscriptions.readers import Subscriber
 from cortex.trust.admission.policy import AdmissionRule
 from cortex.trust.ops.admission.project_policy import PolicyEffect, ProjectPolicy
 from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus
-from cortex.trust.ops.agents.agents import AgentList, AgentSummary, AgentView
-from cortex.trust.ops.agents.history import AgentHistory
+from cortex.trust.ops.agents.agents import AgentHistory, AgentList, AgentSummary, AgentView
 from cortex.trust.ops.agents.trust_level import AgentChange, ShownKey
 from cortex.trust.ops.ledger.checkpoints import CheckpointList, SignedHead
 from cortex.trust.ops.ledger.growth import GrownLog, Growth
 from cortex.trust.ops.ledger.ledger import ExportedLedger, LedgerEntry, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.trust.ops.ledger.verify_external import ExternalReport
 from cortex.trust.ops.people.api_keys import ApiKey, ApiKeys, KeyInfo, NewApiKey
-from cortex.trust.ops.people.people import ClientGrant, People, Person, RemovedPerson
+from cortex.trust.ops.people.people import AffectedProposal, ClientGrant, Departure, People, Person, RemovedPerson
 from cortex.trust.ops.people.people_adding import AddedPerson
-from cortex.trust.ops.people.people_leaving import AffectedProposal, Departure
 from cortex.trust.ops.people.roles import ChangedRole, KeyHolder
 from cortex.trust.ops.verification.run import VotesReport
 from cortex.trust.ops.verification.run_history import LastRun
@@ -217,12 +220,12 @@ from cortex.trust.ops.votes.check_history import CheckHistory
 from cortex.trust.ops.votes.exports import AuditExport, ExportedVotes, VoteExports
 from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLogEntry
-from cortex.trust.ops.votes.last_resolution import AdminResolution
 from cortex.trust.ops.votes.log import VoteLogHead
 from cortex.trust.ops.votes.policies import ClockConfirmed, PolicyView
 from cortex.trust.ops.votes.resolve import Resolution
 from cortex.trust.ops.votes.resubmit import LeftBallot, Resubmitted
 from cortex.trust.ops.votes.submit_event import SubmittedEvent
+from cortex.trust.ops.votes.tally import AdminResolution
 from cortex.trust.ops.votes.vote_checker import NewVote
 from cortex.trust.votes.check_results import Evidence
 from cortex.trust.votes.reputation_history import Milestone

@@ -5,9 +5,8 @@ import threading
 import pytest
 from tests.sessions.learning.mock_model import RawResponse, serve_replies
 
-from cortex.base.providers.causes import ProviderError, ProviderLabel
 from cortex.base.providers.client import ProviderClient
-from cortex.base.providers.retries import NO_RETRIES, BatchSplitter, RetryPolicy
+from cortex.base.providers.retries import NO_RETRIES, BatchSplitter, ProviderError, ProviderLabel, RetryPolicy
 
 LABEL = ProviderLabel("the mock", {})
 REQUEST = {"messages": [{"role": "user", "content": "Hello"}]}

@@ -14,8 +14,8 @@ from probe_workers import allow_fork
 
 import forked
 from cortex.bench import probe_process, steps, suites, worker
-from cortex.bench.node import capacity, mixes, node_process, rest, steady, turns
-from cortex.bench.task import Answer, Task
+from cortex.bench.figures import Answer, Task
+from cortex.bench.node import capacity, node_process, rest, steady, turns
 from sampling import PROFILE
 
 
@@ -31,8 +31,8 @@ def measure_here(task: Task) -> Answer:
 
 def shorten_loads() -> None:
     capacity._QUICK_SHARE = 0.01
-    mixes.REPEATED_QUERIES = 10
-    mixes.TEAM_AGENTS = 10
+    turns.REPEATED_QUERIES = 10
+    turns.TEAM_AGENTS = 10
     rest._KNOWN = 200
     rest._REPEATED = 10
     steady._TURN_SECONDS_QUICK = 0.06

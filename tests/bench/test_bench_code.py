@@ -8,11 +8,10 @@ import pytest
 
 from cortex.bench import suites
 from cortex.bench.code import answers, fixture
-from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.accuracy import build_tree
 from cortex.bench.code.project import generate_project
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.steps import Options
-from cortex.bench.task import Task
 from cortex.code.resolve.resolver import Resolver
 from cortex.errors import Invalid
 from repositories import Repository

@@ -12,11 +12,10 @@ import msgspec
 import pytest
 
 from cortex.bench import fixture
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.node import node_files, verify_under_load
-from cortex.bench.node.rates import LOAD_MEASURES
+from cortex.bench.node.node_process import LOAD_MEASURES
 from cortex.bench.table import lines
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from earlier_releases import use_release
 from local_model import MODELS, needs_model

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from cortex.bench.figures import Task
 from cortex.bench.memory import search, store
-from cortex.bench.task import Task
 
 
 def test_the_sizes_are_compared_on_copies(tmp_path: Path) -> None:

@@ -6,9 +6,8 @@ import pytest
 from probe_workers import fork_workers
 
 from cortex.bench import suites
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.table import lines
-from cortex.bench.task import Task
 from cortex.bench.votes import fixture, verify
 from cortex.db.connect import connect, query_integer
 from cortex.errors import Invalid

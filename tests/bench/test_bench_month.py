@@ -15,10 +15,8 @@ import forked
 from cortex.base import times
 from cortex.bench import suites
 from cortex.bench.month import suite
-from cortex.bench.month.records import HookTexts, PlayOrder
-from cortex.bench.month.scoring import JudgedQuestion, LineJudge
-from cortex.bench.month.story import Story, StoryStore, has_marker, read_story
-from cortex.bench.month.suite import MonthResult
+from cortex.bench.month.story import HookTexts, PlayOrder, Story, StoryStore, has_marker, read_story
+from cortex.bench.month.suite import JudgedQuestion, LineJudge, MonthResult
 from cortex.bench.steps import Options
 from cortex.bench.table import lines
 from cortex.errors import Invalid

@@ -12,7 +12,7 @@ import pytest
 
 import forked
 from cortex.bench import suites
-from cortex.bench.notes.questions import QUESTIONS_MAX, NoteQuestion, read_questions
+from cortex.bench.notes.suite import QUESTIONS_MAX, NoteQuestion, read_questions
 from cortex.bench.steps import Options
 from cortex.errors import Invalid
 from embedding_server import Server, vectors

@@ -12,7 +12,7 @@ from probe_workers import WITHOUT_FRAMEWORKS, fork_workers
 from tests.cli.argv import drive
 
 from cortex.bench import suites
-from cortex.bench.sessions import sources
+from cortex.bench.sessions import suite
 from cortex.bench.sessions.suite import SessionsResult
 from cortex.bench.sessions.timeline import Timeline
 from cortex.bench.steps import Options
@@ -82,11 +82,11 @@ def test_clone_gives_the_longest_copy_of_a_session(tmp_path: Path) -> None:
         (folder / "full.jsonl").write_bytes(transcript)
         (folder / "metadata.json").write_text(json.dumps({"session_id": "one", "created_at": str(number)}))
     git = ["git", "-C", str(tmp_path / "origin"), "-c", "user.name=a", "-c", "user.email=a@example.org"]
-    commands = ("init -b main", "add .", "commit -m Save", f"branch {sources.CHECKPOINT_BRANCH}", "clone . ../clone")
+    commands = ("init -b main", "add .", "commit -m Save", f"branch {suite.CHECKPOINT_BRANCH}", "clone . ../clone")
     for command in commands:
         subprocess.run([*git, *command.split()], check=True, capture_output=True)
 
-    assert [session.read() for session in sources.list_sessions(tmp_path / "clone")] == [FIRST]
+    assert [session.read() for session in suite.list_sessions(tmp_path / "clone")] == [FIRST]
 
 
 def test_labels_give_the_relevant_share(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from cortex.bench import suites
-from cortex.bench.node import capacity, mixes, open_load, steady
+from cortex.bench.node import capacity, open_load, steady, turns
 from cortex.bench.node.node_process import ServedNode
 from cortex.bench.node.open_load import ScheduledLoad, TimedReply
 from cortex.errors import Invalid
@@ -59,17 +59,17 @@ def test_latency_includes_the_wait_behind_earlier_requests() -> None:
 
 
 def test_mix_has_nine_searches_to_one_store() -> None:
-    requests = mixes.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(200)
+    requests = turns.RequestMix(ServedNode(0, 0, "key"), 100, "text").take(200)
 
     assert Counter(request.split()[1] for request in requests) == {b"/v1/search": 180, b"/v1/facts": 20}
 
 
 def test_team_mix_has_votes_and_many_agents() -> None:
-    requests = mixes.TeamMix(ServedNode(0, 0, "key"), 100, "text", ["abc"]).take(1_000)
+    requests = turns.TeamMix(ServedNode(0, 0, "key"), 100, "text", ["abc"]).take(1_000)
 
     paths = Counter(request.split()[1] for request in requests)
     assert paths == {b"/v1/search": 880, b"/v1/facts": 100, b"/v1/facts/abc/votes": 20}
-    assert len({request.splitlines()[1] for request in requests}) == mixes.TEAM_AGENTS
+    assert len({request.splitlines()[1] for request in requests}) == turns.TEAM_AGENTS
 
 
 def test_overload_counts_only_accepted_requests_and_the_time_to_recover() -> None:

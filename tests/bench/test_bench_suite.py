@@ -11,12 +11,11 @@ import msgspec
 import pytest
 
 from cortex.bench import suites
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.memory import dashboard
 from cortex.bench.memory.peers import PEERS
 from cortex.bench.probe_process import measure
 from cortex.bench.table import lines
-from cortex.bench.task import Task
 from cortex.errors import Invalid
 
 # One run, in one of the processes that the tests are shared by.

@@ -9,11 +9,10 @@ import pytest
 from probe_workers import fork_workers
 
 from cortex.bench import suites
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.memory import peers
 from cortex.bench.probe_process import measure
 from cortex.bench.table import lines
-from cortex.bench.task import Task
 from cortex.bench.votes import plots, scenarios, simulation, simulation_suite
 from cortex.bench.votes.scenarios import Scenario
 from cortex.errors import Conflict, Invalid, Unavailable

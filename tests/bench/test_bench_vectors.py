@@ -8,12 +8,11 @@ import numpy as np
 import pytest
 
 from cortex.bench import corpus, fixture, suites
-from cortex.bench.figures import Benchmark
+from cortex.bench.figures import Benchmark, Task
 from cortex.bench.memory import peers
 from cortex.bench.memory.peers import VECTOR_PEERS
 from cortex.bench.probe_process import measure
 from cortex.bench.table import lines
-from cortex.bench.task import Task
 from cortex.bench.vectors import hybrid_search, index
 from cortex.memory.embed.embedder import Vectors
 from cortex.memory.embed.stub import WordEmbedder

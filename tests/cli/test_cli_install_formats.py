@@ -13,8 +13,7 @@ from tests.cli.test_cli_install import tree
 
 from cortex.integrations import config_paths, json_edit
 from cortex.integrations.clients import BY_NAME
-from cortex.integrations.config_paths import MachinePaths
-from cortex.integrations.find_clients import find_clients
+from cortex.integrations.config_paths import MachinePaths, find_clients
 
 FILES = {
     "opencode": ".config/opencode/opencode.jsonc",

@@ -322,7 +322,7 @@ def test_lost_proposal_keeps_its_key_and_what_it_replaces(company):
 
 
 def test_copies_follow_a_server_that_is_restored_at_another_url(company, monkeypatch):
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
     ben = company.join("ben")
     backup = company.back_up()
     ben.store(ZEBRA)
@@ -369,7 +369,7 @@ def test_erasure_reaches_an_offer_until_it_is_shared(company, is_shared):
 
 
 def test_disconnecting_one_project_in_an_outage_keeps_its_copies(company, monkeypatch):
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
     ben = company.join("ben")
     ben.run("connect", company.server.url, "--projects", "acme/stock", "--yes")
     ben.store(ZEBRA, "--project", "acme/stock")

@@ -15,7 +15,7 @@ from tests.trust.votes.test_admin_key import EASY
 import cortex
 import forked
 from cortex.base import times
-from cortex.bench.month.reviewer import plan_keys
+from cortex.bench.month.player import plan_keys
 from cortex.trust.votes.keys import admin_key
 from nodes import run_server
 from readiness import is_ready

@@ -278,7 +278,7 @@ def test_clone_of_an_earlier_release_pins_at_first_contact(company):
 def test_server_that_evades_the_check_is_reported_after_a_day(company, monkeypatch):
     ana = company.join("ana")
     company.server.dropped_path = "/v1/ledger/growth"
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
 
     assert "could not check the server's history" in ana.run("ledger", "verify", code=3)
     assert read_state(ana) == "unchecked"
@@ -337,7 +337,7 @@ def test_new_key_behind_an_alarm_is_shown_before_it_is_accepted(company):
 
 def test_one_failed_check_is_not_reported_later(company, monkeypatch):
     ana = company.join("ana")
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
     monkeypatch.setattr("cortex.client.history.notices.UNCHECKED_SECONDS", 0)
     company.server.dropped_path = "/v1/ledger/growth"
 

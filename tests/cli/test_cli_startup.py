@@ -13,7 +13,7 @@ from cortex.cli.command_tree import _COMMAND_CLASSES, list_command_specs
 from cortex.cli.main import main
 from cortex.dispatch.catalog import OPERATIONS, load_module_operations
 from cortex.memory.ops.export import download
-from cortex.memory.ops.facts import browse, mentions, summary
+from cortex.memory.ops.facts import browse, graph
 from cortex.memory.review import waiting
 from cortex.sessions.ops.activity import usage
 from cortex.trust.ops.ledger import browse as ledger_browse
@@ -125,10 +125,10 @@ def test_modules_hold_only_operations_of_the_catalog() -> None:
         ledger_browse.list_changes,
         ledger_browse.list_scored_votes,
         ledger_browse.list_vote_entries,
-        mentions.read_mentions,
-        summary.count_changes,
-        summary.count_projects,
-        summary.find_use_extremes,
+        graph.read_mentions,
+        browse.count_changes,
+        browse.count_projects,
+        browse.find_use_extremes,
         usage.read_fact_sessions,
         usage.read_sessions,
         usage.read_use,

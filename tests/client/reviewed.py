@@ -7,7 +7,7 @@ import pytest
 from tests.sync.hub.sites import Site
 
 import cortex
-from cortex.server.headers import FOR_MODEL
+from cortex.server.request_info import FOR_MODEL
 from cortex.trust.ops.admission.project_policy import SetProject
 
 SHOP = "acme/shop"

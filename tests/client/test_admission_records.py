@@ -11,7 +11,7 @@ import cortex
 import forked
 from cortex import settings, verify
 from cortex.settings.connections import update_connections
-from cortex.sync.rounds.member_loop import MemberLoop
+from cortex.sync.rounds.loop import MemberLoop
 from cortex.trust.ops.admission.project_policy import SetProject
 from hook_timeouts import PATIENT_CORTEX
 

@@ -17,7 +17,7 @@ import cortex
 import forked
 from cortex.mcp.initialize import compose_instructions
 from cortex.memory.ops.search.recall import Recall
-from cortex.server.headers import FOR_MODEL
+from cortex.server.request_info import FOR_MODEL
 from cortex.trust.ops.people.api_keys import RevokeKey
 from hook_timeouts import PATIENT_CORTEX
 

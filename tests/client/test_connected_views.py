@@ -88,7 +88,7 @@ def test_dashboard_shows_each_project_from_its_own_place(laptop):
 
 
 def test_dashboard_shows_local_facts_while_the_server_is_away(laptop, ids, monkeypatch):
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", ())
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", ())
     laptop.acme.online = False
     with open_dashboard(laptop, SHOP) as visit:
         for page in ("/", "/facts", "/search?q=parcels"):

@@ -14,7 +14,7 @@ import cortex
 from cortex import requests as r
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
 from cortex.memory.gate import includes
-from cortex.server.headers import FOR_MODEL
+from cortex.server.request_info import FOR_MODEL
 
 HANDBOOK = "corp/handbook"
 LABEL = f"included from {HANDBOOK}"

@@ -23,7 +23,6 @@ import cortex
 from cortex.admin.database_file import ReadStatus
 from cortex.admin.health import ReadHealth
 from cortex.client import client as remote_client
-from cortex.client import retries
 from cortex.client.client import Client
 from cortex.memory.ops.facts.write import ReviseFact, StoreFact
 from cortex.ops.client import responses
@@ -283,7 +282,7 @@ def test_any_request_is_resent_after_a_refusal(home: Path, sent: Request[Any]) -
 
 
 def test_lasting_overload_is_an_outage(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retries, "RETRY_BUSY_SECONDS", 0)
+    monkeypatch.setattr(remote_client, "RETRY_BUSY_SECONDS", 0)
 
     with serve_responses(OVERLOADED) as (url, _), pytest.raises(cortex.Unavailable, match="busy") as raised:
         call(settings(home, url=url), ReadStatus())
@@ -292,7 +291,7 @@ def test_lasting_overload_is_an_outage(home: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_retries_end_with_the_error_of_the_proxy(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(retries, "RETRY_PAUSES_SECONDS", (0, 0))
+    monkeypatch.setattr(remote_client, "RETRY_PAUSES_SECONDS", (0, 0))
 
     with (
         serve_responses(*[BAD_GATEWAY] * 4) as (url, asked),

@@ -6,8 +6,8 @@ from typing import Any
 from tests.trust.votes.vote_backups import make_backup, restore_backup
 
 from cortex.base import times
-from cortex.client import agent_keys
-from cortex.client.resubmit import resubmit
+from cortex.client import signing
+from cortex.client.signing import resubmit_receipts
 from cortex.memory.ops.facts.write import ReviseFact
 from cortex.ops.client import vote_signing
 from cortex.ops.client.vote_signing import LocalSigner
@@ -38,7 +38,7 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
     here = make_signer(memory, home)
     kept = memory.store("one")
     changed = memory.store("two")
-    added = run(memory, agent_keys.add(here, AddAgent(name="clerk")))
+    added = run(memory, signing.add_agent_key(here, AddAgent(name="clerk")))
     run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=-1)))
     backup = make_backup(memory)
     run(memory, vote_signing.cast(here, CastVote(id=kept.id, vote=1, reason="I was there")))
@@ -49,8 +49,8 @@ def test_votes_missing_from_a_backup_are_resubmitted_remotely(memory: Memory, tm
     with memory.reopen() as again:
         again.call(ReviseFact(id=changed.id, content="three"))
         here = make_signer(again, home)
-        first = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
-        second = run(again, resubmit(here, ResubmitVotes(receipts=receipts)))
+        first = run(again, resubmit_receipts(here, ResubmitVotes(receipts=receipts)))
+        second = run(again, resubmit_receipts(here, ResubmitVotes(receipts=receipts)))
         votes = again.call(ReadVotes(id=kept.id)).votes
 
     assert first.present == 1

@@ -13,7 +13,7 @@ import cortex
 import forked
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
-from cortex.db import database, log_readers
+from cortex.db import database, restore_journal
 from cortex.memory.ops.erasure import scrub
 from nodes import Node
 
@@ -123,7 +123,7 @@ def test_erasure_waits_for_a_reader_without_blocking_writers(
                 writer.execute("BEGIN IMMEDIATE; COMMIT")
             reader.execute("COMMIT")
 
-    monkeypatch.setattr(log_readers, "time", SimpleNamespace(monotonic=lambda: 0, sleep=write_and_end_read))
+    monkeypatch.setattr(restore_journal, "time", SimpleNamespace(monotonic=lambda: 0, sleep=write_and_end_read))
     local.for_user("ana").add(MARK)
     with closing(apsw.Connection(str(tmp_path / "memory.db"))) as reader:
         reader.execute("BEGIN; SELECT count(*) FROM revision").fetchall()

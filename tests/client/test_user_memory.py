@@ -15,7 +15,7 @@ import forked
 from cortex.base import limits
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory, UserMemory
-from cortex.memory.facts.fact_numbers import get_fact_number
+from cortex.memory.facts.lookup import get_fact_number
 from cortex.requests import ForgetFacts, ListFacts, ListProjects, ListReview, SearchFacts, StoreFact
 from hook_timeouts import PATIENT_CORTEX
 from nodes import Node

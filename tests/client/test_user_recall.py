@@ -9,7 +9,7 @@ from cortex.base import limits
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
 from cortex.errors import Invalid
-from cortex.memory.recall.chat_tokens import estimate
+from cortex.memory.recall.chat import estimate
 from cortex.requests import NewFact, StoreFacts
 from local_model import MODELS, needs_model
 

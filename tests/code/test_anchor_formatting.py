@@ -7,7 +7,7 @@ import pytest
 
 import cortex
 from cortex.client.api import SyncCortex
-from cortex.code.anchors.code_hashes import CodeHasher
+from cortex.code.anchors.comparing import CodeHasher
 from cortex.code.anchors.reader import UnitReader
 from cortex.code.languages.registry import lower_file
 from cortex.code.syntax.decoding import normalize_source

@@ -15,7 +15,7 @@ from cortex.base import token_count
 from cortex.cli.main import main
 from cortex.code.answers import questions as ask
 from cortex.code.answers.budget import shorten_answer
-from cortex.code.answers.roles import classify_file
+from cortex.code.answers.inquiry import classify_file
 from cortex.code.answers.text import format_answer
 from cortex.code.sessions.jobs import StartSession
 from cortex.errors import NotFound

@@ -8,7 +8,7 @@ import pytest
 from cortex.base import token_count
 from cortex.code.answers import questions as ask
 from cortex.code.answers.budget import shorten_answer
-from cortex.code.answers.graph_search import find_components, find_shortest_loop
+from cortex.code.answers.dependencies import find_components, find_shortest_loop
 from cortex.code.answers.text import format_answer
 from cortex.errors import Invalid, NotFound
 from repositories import CodeHome, Repository

@@ -23,7 +23,7 @@ from cortex.code.jobs import CodeSettings, JobCaller
 from cortex.code.worker import launch, runner
 from cortex.code.worker.client import CodeClient
 from cortex.code.worker.files import WorkerFiles, identify_build
-from cortex.code.worker.memory_limit import MemoryLimit
+from cortex.code.worker.server import MemoryLimit
 from cortex.errors import Internal, Invalid, LockConflict, Unavailable
 from repositories import CodeHome
 

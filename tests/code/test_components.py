@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cortex.bench.code.call_cases import read_cases
+from cortex.bench.code.accuracy import read_cases
 from cortex.code.answers import questions as ask
 from cortex.code.languages.registry import lower_file
 from cortex.code.merge.file import merge_file

@@ -11,7 +11,7 @@ from tests.mcp.client import connect_client
 import cortex
 from cortex.client.api import SyncCortex
 from cortex.requests import ListUnits
-from cortex.sessions import session_episode
+from cortex.sessions import session_summary
 from cortex.sessions.episodes.model import PatternData
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.session_log import SessionLog, add_session
@@ -66,7 +66,7 @@ def test_saved_session_lists_the_symbols_of_its_commits(
     summary = summarize("Codex", log, repository.root)
     assert summary
 
-    episode = session_episode.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
+    episode = session_summary.describe_episode(repository.home.settings, "codex", repository.root, log, summary)
 
     assert episode
     assert episode.task == "Count to three"
@@ -222,7 +222,7 @@ def test_saved_session_records_test_outcome_and_lessons(
     summary = summarize("Codex", log, tmp_path)
     assert summary
 
-    episode = session_episode.describe_episode(CodeHome(tmp_path).settings, "codex", tmp_path, log, summary)
+    episode = session_summary.describe_episode(CodeHome(tmp_path).settings, "codex", tmp_path, log, summary)
 
     assert episode
     assert episode.outcome == outcome

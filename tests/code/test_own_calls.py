@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree, list_languages, read_cases
+from cortex.bench.code.accuracy import build_tree, list_languages, read_cases
 from cortex.bench.code.project import generate_project
 from cortex.code.form import builder
 from cortex.code.resolve.cache import ResolverCache

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.accuracy import build_tree
 from cortex.code.languages.registry import lower_file
 from cortex.code.resolve.edges import EdgeList
 from cortex.code.resolve.resolver import Resolver

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.accuracy import build_tree
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.units import UnitId
 

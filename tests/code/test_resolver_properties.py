@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree, list_languages, read_cases, score_language
+from cortex.bench.code.accuracy import build_tree, list_languages, read_cases, score_language
 from cortex.code.languages.tree_view import MemoryTree
 from cortex.code.resolve.cache import ResolverCache
 from cortex.code.resolve.evaluate import solver

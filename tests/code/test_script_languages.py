@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.bench.code.call_cases import build_tree, read_cases
+from cortex.bench.code.accuracy import build_tree, read_cases
 from cortex.code.languages.registry import lower_file
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.syntax.detection import detect_language

@@ -14,7 +14,7 @@ from cortex.base.system.process_memory import measure_container_free_mb
 from cortex.bench import corpus, fixture
 from cortex.bench.cluster.local_node import reserve_port
 from cortex.errors import CortexError
-from cortex.sync.ops.hub import hub_file
+from cortex.sync.ops.hub import hub_status
 from cortex.sync.ops.hub.hub import apply_hub_settings
 from cortex.trust.ops.people.api_keys import CreateKey, RevokeKey
 from cortex.trust.ops.verification import run, runner
@@ -22,10 +22,10 @@ from cortex.trust.ops.verification.facts_log import VerificationTask
 from nodes import Node, run_server
 
 
-def start_device(folder: Path, **settings: str) -> hub_file.HubAddress | None:
+def start_device(folder: Path, **settings: str) -> hub_status.HubAddress | None:
     with fixture.open_throwaway(folder / "device.db", **settings) as app:
         asyncio.run(apply_hub_settings(app.context))
-        return hub_file.read_address(app.context.settings)
+        return hub_status.read_address(app.context.settings)
 
 
 def test_the_second_port_needs_a_key_and_has_no_rest(tmp_path: Path) -> None:
@@ -55,8 +55,10 @@ def test_a_hub_in_the_settings_is_checked_only_when_it_changes(tmp_path: Path) -
         start_device(tmp_path, hub_url=hub.url, hub_key=key)
         admin.call(RevokeKey(id="device"))
 
-        assert hub_file.HubAddress(url=hub.url, key=key) == start_device(tmp_path, hub_url=f"{hub.url}/", hub_key=key)
-        assert hub_file.HubAddress(url=hub.url, key=hub.key) == start_device(tmp_path, hub_url=hub.url, hub_key=hub.key)
+        assert hub_status.HubAddress(url=hub.url, key=key) == start_device(tmp_path, hub_url=f"{hub.url}/", hub_key=key)
+        assert hub_status.HubAddress(url=hub.url, key=hub.key) == start_device(
+            tmp_path, hub_url=hub.url, hub_key=hub.key
+        )
         with pytest.raises(CortexError, match="refused the request"):
             start_device(tmp_path, hub_url=hub.url, hub_key=key)
 

@@ -26,7 +26,7 @@ from tests.deploy.seaweed import BUCKET, SECRET, WEED, run_seaweed
 from cortex import backup as maintenance
 from cortex import settings
 from cortex.backup import archive
-from cortex.backup.storage.folder import FolderStorage
+from cortex.backup.storage.locations import FolderStorage
 from cortex.base import times
 from cortex.base.progress import ignore_progress
 from cortex.base.system import file_lock

@@ -18,7 +18,7 @@ from cortex.base.system.name_folding import fold_name
 from cortex.code.workspaces.registry import list_workspaces
 from cortex.errors import Conflict, Invalid
 from cortex.hooks import command
-from cortex.memory.ops.export.export_markdown import _choose_file_stem
+from cortex.memory.ops.export.export import _choose_file_stem
 from cortex.requests import CopyFiles, ForkTree, MoveFiles, ReadFile, RestoreFiles, RunFlush, ShowFileHistory, WriteFile
 from cortex.settings.project_detection import USER, detect
 

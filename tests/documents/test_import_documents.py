@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cortex.documents.formats.notes import links, long_sections
+from cortex.documents.formats.notes import markdown, sections
 from cortex.documents.formats.records import record_roles, tables
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.ops.facts.graph import ListEntities
@@ -55,8 +55,8 @@ def list_current(memory: Memory, project: str | None = None) -> list[str]:
 def earlier_readers() -> Iterator[None]:
     """Read files as version 0.1 did."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(long_sections, "IMPORT_SECTION_CHARS", 1 << 30)
-        patch.setattr(links, "has_only_attachments", lambda _: False)
+        patch.setattr(sections, "IMPORT_SECTION_CHARS", 1 << 30)
+        patch.setattr(markdown, "has_only_attachments", lambda _: False)
         patch.setattr(record_roles, "read_explanations", lambda *_: {})
         patch.setattr(record_roles, "list_other_cells", lambda _: {})
         patch.setattr(tables, "_mark_totals", iter)

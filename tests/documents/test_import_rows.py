@@ -10,8 +10,8 @@ import openpyxl
 import pytest
 import yaml
 
-from cortex.documents.formats.records import record_roles, surveys
-from cortex.documents.formats.records.similar_rows import RowSurvey
+from cortex.documents.formats.records import record_ids, record_roles
+from cortex.documents.formats.records.record_items import RowSurvey
 from cortex.documents.imports.import_files import ImportFiles, ImportReport
 from cortex.memory.model import Fact
 from cortex.memory.ops.facts.pin import PinFact
@@ -96,7 +96,7 @@ def test_different_rows_are_never_merged(memory: Memory, monkeypatch: pytest.Mon
     memory.hold_background()
     for seed in range(examples(len(CELLS), 24)):
         chance = random.Random(f"{form} {seed}")
-        monkeypatch.setattr(surveys, "_BUFFERED_MAX", chance.choice((0, 100)))
+        monkeypatch.setattr(record_ids, "_BUFFERED_MAX", chance.choice((0, 100)))
         names = [list(CELLS)[seed % len(CELLS)], *chance.sample(list(CELLS), chance.randrange(3))]
         text = {chance.choice(("Decision", "Note", "content")): "Not allowed"}
         rows = [text | {name: chance.choice(CELLS[name]) for name in names} for _ in range(8)]

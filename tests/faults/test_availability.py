@@ -6,15 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from cortex.bench.cluster import availability, balancer, steady_load
-from cortex.bench.cluster.availability import InjectedFault
+from cortex.bench.cluster import availability
+from cortex.bench.cluster.availability import InjectedFault, ScheduledRequest
 from cortex.bench.cluster.local_cluster import start_cluster
-from cortex.bench.cluster.steady_load import ScheduledRequest
 from cortex.bench.cluster.workload import store_shared_facts
 
 
 def test_benchmark_uses_the_documented_balancer_config() -> None:
-    assert (Path(__file__).parents[2] / "docs" / "haproxy.cfg").read_text() == balancer.CONFIG.read_text()
+    assert (Path(__file__).parents[2] / "docs" / "haproxy.cfg").read_text() == availability.CONFIG.read_text()
 
 
 def test_failed_requests_count_in_the_share_and_the_waits() -> None:
@@ -41,7 +40,7 @@ def test_lost_and_doubled_writes_are_detected(tmp_path: Path) -> None:
         (node,) = cluster.nodes
         facts = store_shared_facts([node], 1)
         is_finished = iter([False] * 5 + [True]).__next__
-        requests = asyncio.run(steady_load.send_requests([node], facts, tmp_path / "client", is_finished))
+        requests = asyncio.run(availability.send_requests([node], facts, tmp_path / "client", is_finished))
         markers = {request.kind: request.marker for request in requests}
         node.call("POST", f"/v1/facts/{facts[0]}/votes", {"vote": 1, "agent": markers["vote"][1]})
         node.call("POST", "/v1/facts", {"content": markers["store"][0], "project": "other"})

@@ -14,7 +14,7 @@ from scenario import list_others, needs_etcd
 
 from cortex import Cortex
 from cortex.bench.cluster import invariants
-from cortex.bench.cluster.balancer import ask_node_name, create_client_per_node, start_balancer
+from cortex.bench.cluster.availability import ask_node_name, create_client_per_node, start_balancer
 from cortex.bench.cluster.local_cluster import LocalCluster
 from cortex.bench.cluster.local_node import WAIT_SECONDS, LocalNode, wait_for
 from cortex.bench.cluster.workload import Workload, store_shared_facts

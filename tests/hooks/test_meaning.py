@@ -8,7 +8,7 @@ import pytest
 from tests.hooks.homes import Home
 from tests.sessions.test_activity import connect
 
-from cortex.documents.formats.notes import long_sections
+from cortex.documents.formats.notes import sections
 
 RECORD = """# 7. Session storage
 
@@ -223,8 +223,8 @@ def test_long_list_is_not_split_from_its_introduction(home):
 
 @pytest.mark.parametrize("action", ["pin", "revise", "retract", "forget"])
 def test_decision_about_a_part_of_a_formerly_split_list_holds(home, action):
-    split_anywhere = partial(long_sections.split, anywhere=True)
-    with mock.patch.object(long_sections, "split", lambda line, body, **_: split_anywhere(line, body)):
+    split_anywhere = partial(sections.split, anywhere=True)
+    with mock.patch.object(sections, "split", lambda line, body, **_: split_anywhere(line, body)):
         (last,) = (fact for fact in import_text(home, LONG_LIST, "rules.md") if "299" in fact.content)
     changes = {"content": last.content.replace("299", "999")} if action == "revise" else {}
     with home.open() as memory:

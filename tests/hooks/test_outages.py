@@ -111,7 +111,7 @@ def test_next_page_has_the_servers_facts_once_it_is_back(
     private_id: str, team: Team, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     drive(["store", "I keep notes in Vim.", "--private"])
-    monkeypatch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", ())
+    monkeypatch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", ())
     team.site.online = False
     first = run(["list", "--limit", "1", "--json"]).body
     team.site.online = True

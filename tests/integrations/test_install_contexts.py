@@ -12,7 +12,7 @@ from tests.integrations.test_real_clients import cortex
 
 from cortex import settings
 from cortex.documents.formats.private_text import strip_client_text
-from cortex.integrations import clients, file_backup, learn_skill
+from cortex.integrations import clients, file_backup, installation
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.mcp.learn_text import compose_learn_text
 
@@ -91,7 +91,7 @@ def test_allow_tools_covers_neither_learn_nor_a_shell(home: Path) -> None:
 
 def test_skill_names_the_clients_memory_and_is_not_taken_for_the_users_words() -> None:
     launch = LaunchCommand(("C:\\Zoë's tools\\cortex.exe",), "a", {"db": "/my data/a.db", "home": "/elsewhere"})
-    (edit,) = learn_skill.list_edits("gemini", Path("cortex-learn.toml"), launch)
+    (edit,) = installation.list_edits("gemini", Path("cortex-learn.toml"), launch)
 
     text = tomllib.loads(edit.put(edit.put("")))["prompt"]
 

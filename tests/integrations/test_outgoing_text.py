@@ -24,7 +24,7 @@ from cortex.base.system import child_process
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Sensitive
 from cortex.memory.prompts.terms import PROMPT_CHARS_MAX
-from cortex.ops.client import screening
+from cortex.ops.client import http
 from embedding_server import Server
 
 TOKEN = "ghp_" + "Zq7Lm2Xv9Rt4Kd8Wn3Bc6Hs1Fy5Jp0GaUeTo"
@@ -105,12 +105,12 @@ def list_text_fields(kind, name=""):
 
 @pytest.mark.quick
 def test_every_operation_that_sends_text_has_a_row():
-    screened = screening.SEARCH_FIELDS | screening.TEXT_FIELDS
+    screened = http.SEARCH_FIELDS | http.TEXT_FIELDS
     sending = set()
     for operation in OPERATIONS:
         if operation.http and operation.order != "home":
             fields = list_text_fields(inspect.type_info(operation.request))
-            assert fields - screened - screening.LABEL_FIELDS - set(NAME_FIELDS.split()) == set(), operation.name
+            assert fields - screened - http.LABEL_FIELDS - set(NAME_FIELDS.split()) == set(), operation.name
             if fields & screened:
                 sending.add(operation.name)
 

@@ -13,7 +13,7 @@ from tests.integrations.test_real_clients import needs_client
 
 from cortex import settings
 from cortex.integrations import past_sessions
-from cortex.sessions.kept.opened import EXPIRED_ORDERS
+from cortex.sessions.kept.conversations import EXPIRED_ORDERS
 
 QUESTION = "Which day should invoices go out, now that the bank has changed its hours?"
 PROPOSAL = "I suggest sending the invoices on Mondays."

@@ -24,8 +24,8 @@ from cortex import settings
 from cortex.mcp.transports.authentication import IncomingMessage
 from cortex.mcp.transports.http import McpHttpApp
 from cortex.server import server as serving
-from cortex.server.headers import decode_headers
 from cortex.server.host_check import HostCheck
+from cortex.server.request_info import decode_headers
 from mcp import types
 
 RequestContext = ServerRequestContext[Any, Any]

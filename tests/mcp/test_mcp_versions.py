@@ -12,10 +12,10 @@ import pytest
 from network_clients import ACCEPT_HEADER, INITIALIZE, begin_session, events, headers, message
 
 from client import spawn_server
-from cortex.mcp.batches import BATCH_VERSION, MCP_BATCH_MESSAGES_MAX
 from cortex.mcp.initialize import VERSIONS
+from cortex.mcp.jsonrpc import BATCH_VERSION, MCP_BATCH_MESSAGES_MAX
 from cortex.mcp.project import detect_project
-from cortex.mcp.transports.session_streams import MCP_LISTENERS_MAX
+from cortex.mcp.transports.http_sessions import MCP_LISTENERS_MAX
 from nodes import Node
 
 NEWEST = "2026-07-28"

@@ -14,8 +14,7 @@ from cortex.mcp.output.text import render
 from cortex.trust.ops.agents.trust_level import RevokeAgent
 from cortex.trust.ops.votes.ballots import CastVote, CountedVote, CountedVotes
 from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
-from cortex.trust.ops.votes.last_resolution import AdminResolution
-from cortex.trust.ops.votes.tally import Tally
+from cortex.trust.ops.votes.tally import AdminResolution, Tally
 
 # The home folder's project is `user`, whose facts are private and get no votes.
 connect_client = partial(mcp_client.connect_client, CORTEX_PROJECT="shop")

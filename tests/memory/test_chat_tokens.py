@@ -2,7 +2,7 @@
 
 import pytest
 
-from cortex.memory.recall.chat_tokens import estimate
+from cortex.memory.recall.chat import estimate
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from tests.sampling import examples
 import cortex
 from cortex.base import token_count
 from cortex.base.quoting import escape_tags
-from cortex.mcp.output.hits import format_hits
+from cortex.mcp.output.text import format_hits
 
 MARK = re.compile(r"zq\d+x")
 WORDS = ("cache", "deploys", "the", "build", "with", "server", "naïve", "`a|b`", '"quoted"', "C:\\new", "every")

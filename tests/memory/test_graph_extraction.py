@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from cortex.base import limits
 from cortex.memory.graph import extract as graph_extract
-from cortex.memory.graph import name_patterns, relation_words
+from cortex.memory.graph import name_patterns
 from cortex.memory.graph.extract import Extracted, extract
 
 
@@ -244,7 +244,7 @@ def test_any_text_yields_printable_names_within_limits(content: str, tags: list[
         assert mention.name.isprintable()
         assert 0 < len(mention.name) <= limits.ENTITY_NAME_CHARS_MAX
     for relation in found.relations:
-        assert relation.predicate in relation_words.PREDICATES
+        assert relation.predicate in graph_extract.PREDICATES
         assert relation.subject != relation.object
         assert max(relation.subject, relation.object) < len(found.mentions)
 

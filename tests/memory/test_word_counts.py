@@ -12,8 +12,8 @@ from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.index import full_text, small_projects
 from cortex.memory.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.memory.search import word_counts
-from cortex.memory.search.word_counts import WordCounter
+from cortex.memory.search import scoped_bm25
+from cortex.memory.search.scoped_bm25 import WordCounter
 from cortex.ops.permissions import Permissions
 from memory_harness import Clock, Memory
 
@@ -56,7 +56,7 @@ def describe_row(api: Any) -> str:
 
 def count_with_sqlite(tx: Tx, index: full_text.Index, phrase: str, projects: tuple[int, ...]) -> dict[int, Any]:
     """For each match, its weighted count and its length."""
-    weights = [round(float(weight) * word_counts.UNITS) for weight in index.weights.split(",")]
+    weights = [round(float(weight) * scoped_bm25.UNITS) for weight in index.weights.split(",")]
     rows = tx.execute(
         f"SELECT rowid, describe_row({index.table}) FROM {index.table} WHERE {index.table} MATCH ?",
         (full_text.match_phrases([phrase], projects, index),),
@@ -72,7 +72,7 @@ def test_counts_match_sqlite(
     tx: Tx, monkeypatch: pytest.MonkeyPatch, way: str, projects: tuple[int, ...], index: full_text.Index
 ) -> None:
     for name, setting in WAYS[way].items():
-        monkeypatch.setattr(word_counts, name, setting)
+        monkeypatch.setattr(scoped_bm25, name, setting)
     if way != "direct":
         monkeypatch.setattr(small_projects, "ROWS_MAX", 0)
     counter = WordCounter(tx, index, projects)
@@ -92,7 +92,7 @@ def test_counts_match_sqlite(
 @pytest.mark.parametrize("way", WAYS)
 def test_only_the_latest_matches_are_read_above_the_limit(tx: Tx, monkeypatch: pytest.MonkeyPatch, way: str) -> None:
     for name, setting in {**WAYS[way], "MATCHES_MAX": 3}.items():
-        monkeypatch.setattr(word_counts, name, setting)
+        monkeypatch.setattr(scoped_bm25, name, setting)
     every = count_with_sqlite(tx, full_text.FACTS, '"invoice"', (1, 2))
 
     [counts] = WordCounter(tx, full_text.FACTS, (1, 2)).count_phrases(['"invoice"'])
@@ -111,7 +111,7 @@ def test_tokenizer_matches_the_full_text_indexes(tx: Tx) -> None:
 
 
 def test_a_project_is_counted_again_when_it_changes(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(word_counts, "CACHED_ROWS_MIN", 0)
+    monkeypatch.setattr(scoped_bm25, "CACHED_ROWS_MIN", 0)
     first = memory.store("One")
     with closing(memory.sql()) as tx:
         sizes = [WordCounter(tx, full_text.FACTS, (1,)).rows]

@@ -8,7 +8,7 @@ from tests.model.actions.recovery import destroy_root_page
 from tests.model.invariants import list_facts, sync_and_check
 from tests.model.sequences import Sequence, replay
 
-from cortex.client import retries
+from cortex.client import client
 
 SCRIPTS = {
     "a retracted row stays away if its table gets a column and is then cut off": """
@@ -388,15 +388,13 @@ def test_client_holds_back_forgotten_lines_in_an_import_right_after_a_rename(ren
 
 
 def test_team_update_succeeds_after_a_lost_response(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def lose_one_response(
-        send: Callable[[], Awaitable[retries.StatusAndBody]], **_: bool
-    ) -> retries.StatusAndBody:
+    async def lose_one_response(send: Callable[[], Awaitable[client.StatusAndBody]], **_: bool) -> client.StatusAndBody:
         status, body = await send()
         if b'"stored":1' in body:
             return await send()
         return status, body
 
-    monkeypatch.setattr(retries, "send_with_retries", lose_one_response)
+    monkeypatch.setattr(client, "send_with_retries", lose_one_response)
     with closing(Sequence()) as sequence:
         sequence.replay("start(sources=('team',), is_client=True); add_entry()")
 

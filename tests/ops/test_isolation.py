@@ -52,7 +52,7 @@ from cortex.memory.ops.search.embed import EmbedFacts
 from cortex.memory.ops.search.hook_request import SelectHookFacts
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.memory.search import word_counts
+from cortex.memory.search import scoped_bm25
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
 from cortex.ops.permissions import Permissions
@@ -496,7 +496,7 @@ def test_search_with_many_matches_leaks_nothing(pair: Pair) -> None:
 def test_scores_do_not_depend_on_the_number_of_accessible_projects(pair: Pair, monkeypatch: pytest.MonkeyPatch) -> None:
     request = SearchFacts(query="invoices Redis", explain=True, **EVERY)
     before = pair.ask(request)
-    monkeypatch.setattr(word_counts, "PROJECTS_NAMED_MAX", 1)
+    monkeypatch.setattr(scoped_bm25, "PROJECTS_NAMED_MAX", 1)
 
     for memory in pair.both:
         memory.app.context.answers.clear()

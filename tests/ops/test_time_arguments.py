@@ -15,7 +15,7 @@ from cortex.code.versions.moments import parse_moment
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.errors import Invalid
 from cortex.requests import EnablePrivate, ListFacts, SearchFacts
-from cortex.trust.access.api_key_expiry import parse_expiry
+from cortex.trust.access.api_key_records import parse_expiry
 from embedders import contents
 from web import Web
 from zones import NEW_YORK, local_zone

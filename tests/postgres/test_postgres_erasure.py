@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from cortex.postgres import images, loading
+from cortex.postgres import loading
 from cortex.postgres.working_copy import WorkingCopy
 from postgres_servers import needs_postgres, run_sql
 from suites import needs_package
@@ -69,8 +69,8 @@ def add_chats(memory, ana, secrets):
 def list_traces(memory, ana, url):
     """Decrypt the image, and return the pieces of secrets in it."""
     [(data,)] = run_sql(url, "SELECT data FROM cortex.image")
-    box = images._make_box(memory._lifetime.postgres.transactions.make_signer(ana.project))
-    return re.findall(rb"quokka|[qxzjkvw]{10}", images.zstd.decompress(box.decrypt(data)))
+    box = loading._make_box(memory._lifetime.postgres.transactions.make_signer(ana.project))
+    return re.findall(rb"quokka|[qxzjkvw]{10}", loading.zstd.decompress(box.decrypt(data)))
 
 
 @pytest.mark.parametrize("kind", ERASURES)

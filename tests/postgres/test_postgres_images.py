@@ -6,14 +6,14 @@ import sys
 
 import pytest
 
-from cortex.postgres import images
+from cortex.postgres import loading
 from earlier_releases import use_release
 from postgres_servers import INSTALLATION, SIGNING_KEY, make_server, needs_postgres, run_sql
 from suites import needs_package
 
 pytestmark = [needs_package("psycopg"), needs_postgres]
 
-CHAT = [f"The zebra has {number} stripes" for number in range(images.IMAGE_REVISIONS_MIN + 2)]
+CHAT = [f"The zebra has {number} stripes" for number in range(loading.IMAGE_REVISIONS_MIN + 2)]
 SECRET = "My secret is quokkafever"
 IS_LOGGED = "SELECT relpersistence = 'p' FROM pg_class WHERE oid = 'cortex.image'::regclass"
 OLD_HOST = """

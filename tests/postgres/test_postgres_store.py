@@ -16,7 +16,7 @@ import cortex
 from cortex import verify
 from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.ops.erasure import places
-from cortex.postgres import images, store, tables, vectors, working_copy
+from cortex.postgres import loading, store, tables, vectors, working_copy
 from cortex.requests import ListProjects
 from local_model import MODELS, needs_model
 from postgres_servers import SIGNING_KEY, needs_postgres, run_sql
@@ -28,7 +28,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 USER_TABLES = (
     "SELECT table_name FROM information_schema.columns WHERE table_schema = 'cortex' AND column_name = 'project'"
 )
-LONG_CHAT = [f"The zebra has {number} stripes" for number in range(images.IMAGE_REVISIONS_MIN + 2)]
+LONG_CHAT = [f"The zebra has {number} stripes" for number in range(loading.IMAGE_REVISIONS_MIN + 2)]
 
 
 class GatedEmbedder(WordEmbedder):

@@ -14,7 +14,7 @@ import pytest
 import cortex
 from cortex.base import ids
 from cortex.memory.embed.stub import WordEmbedder
-from cortex.postgres import images
+from cortex.postgres import loading
 from cortex.requests import PinFact
 from postgres_servers import SIGNING_KEY
 from suites import needs_package
@@ -200,7 +200,7 @@ def allow_rounding(value):
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(2, 23))])
 def test_random_calls_agree_on_postgres(contract_url, tmp_path, monkeypatch, seed):
-    monkeypatch.setattr(images, "IMAGE_REVISIONS_MIN", 10)
+    monkeypatch.setattr(loading, "IMAGE_REVISIONS_MIN", 10)
     # Ids break ties, and those of one millisecond would be in a random order.
     numbers = itertools.count(uuid.UUID(ids.uuid7(0)).int)
     monkeypatch.setattr(ids, "uuid7", lambda _micros: str(uuid.UUID(int=next(numbers))))

@@ -8,7 +8,7 @@ import pytest
 
 import cortex
 from cortex import verify
-from cortex.postgres import images
+from cortex.postgres import loading
 from postgres_servers import needs_postgres, run_sql
 from suites import needs_package
 
@@ -76,7 +76,7 @@ def test_an_edited_row_is_found(ana, contract_url, edit, code):
 
 def test_an_image_hides_no_edit(on_postgres, contract_url):
     ana = on_postgres.for_user("ana")
-    ana.add([f"Message {number}" for number in range(images.IMAGE_REVISIONS_MIN)])
+    ana.add([f"Message {number}" for number in range(loading.IMAGE_REVISIONS_MIN)])
     assert on_postgres._lifetime.postgres.indexer.wait_until_idle(60)
     assert run_sql(contract_url, "SELECT 1 FROM cortex.image WHERE project = %s", ana.project)
 
@@ -140,7 +140,7 @@ def test_an_image_of_damaged_rows_does_not_outlast_their_repair(open_host, datab
     first.for_user("ana").add(["My secret", "Hello"])
     run_sql(database_url, "CREATE TABLE saved AS SELECT * FROM cortex.revision WHERE id = 1")
     run_sql(database_url, "DELETE FROM cortex.revision WHERE id = 1")
-    second.for_user("ana").add([f"Message {number}" for number in range(images.IMAGE_REVISIONS_MIN)])
+    second.for_user("ana").add([f"Message {number}" for number in range(loading.IMAGE_REVISIONS_MIN)])
     assert second._lifetime.postgres.indexer.wait_until_idle(60)
     run_sql(database_url, "INSERT INTO cortex.revision TABLE saved")
     ana = third.for_user("ana")

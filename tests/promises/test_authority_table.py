@@ -16,7 +16,7 @@ from tests.cli import argv
 from cortex.dispatch.catalog import OPERATIONS
 from cortex.dispatch.invoke import decode
 from cortex.ops.operation import Operation
-from cortex.server.headers import FOR_MODEL, PROJECT
+from cortex.server.request_info import FOR_MODEL, PROJECT
 from nodes import Node, run_server
 
 WRITES = {operation.name: operation for operation in OPERATIONS if operation.effect == "write"}

@@ -9,7 +9,7 @@ from tests.cli.conftest import home as home  # noqa: PLC0414 - a fixture
 from tests.cli.teams import Team, Teammate, run_git
 
 from cortex.dispatch.catalog import OPERATIONS
-from cortex.documents.formats.conflict_copies import is_conflict_copy
+from cortex.documents.formats.conflict_markers import is_conflict_copy
 from nodes import run_server
 
 OLD = "The build needs Node 18."

@@ -18,7 +18,7 @@ from cortex.memory.ops.erasure import places, scrub, stores
 from cortex.memory.versions import histories
 from cortex.requests import ForgetFact, ImportFiles, ListFacts, ReviseFact
 from cortex.settings import state_files
-from cortex.sync.ops.hub import follow_ups, forgotten_imports
+from cortex.sync.ops.hub import follow_ups
 
 ILL = "Orlovic is ill."
 
@@ -682,7 +682,7 @@ def test_the_hub_resumes_an_interrupted_check_for_forgotten_lines(memory: Any, h
     forget_on_hub(hub)
     memory.set_hub(hub.url, key=hub.make_key(name="bo", scopes=["write"]))
     failure = Unavailable("the hub stopped", "start it")
-    with mock.patch.object(forgotten_imports, "hold_back", side_effect=failure) as check, suppress(CortexError):
+    with mock.patch.object(follow_ups, "hold_back", side_effect=failure) as check, suppress(CortexError):
         import_office(memory, opens_at(9))
         memory.sync_hub()
     assert check.called

@@ -110,7 +110,7 @@ def test_shallow_clone_guesses_no_order_or_author(team: Team, ana: Teammate) -> 
 def test_facts_without_an_origin_are_corrected(ana: Teammate) -> None:
     publish_both(ana)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cortex.documents.team.origins.find_origins", lambda *_: {})
+        patch.setattr("cortex.documents.team.refresh.find_origins", lambda *_: {})
         patch.setattr("cortex.documents.watchlist.check.STAMPS_VERSION", 0)
         ana.run("share", "--follow")
         ana.run("vote", read_facts(ana)[OLD]["id"], "1")

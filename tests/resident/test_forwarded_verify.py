@@ -18,8 +18,7 @@ from tests.resident.conftest import FACT
 from tests.resident.machines import Machine, Outcome, has_open, wait_until
 
 from cortex.bench.attacks import fixture, matrix
-from cortex.bench.attacks.attack import Attack
-from cortex.bench.attacks.attacker import Attacker
+from cortex.bench.attacks.attacker import Attack, Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.cli.thin_client import is_forwardable
 from cortex.ledger import verified_state

@@ -13,7 +13,7 @@ from cortex.cli.node import build_site
 from cortex.mcp.transports.lazy_asgi import Mcp
 from cortex.server.authentication import Authenticator
 from cortex.server.observe import node_log
-from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import AccessLog
 from cortex.server.observe.traces import Wrap
 from cortex.trust.ops.people.api_keys import CreateKey
 from memory_harness import Memory

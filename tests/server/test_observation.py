@@ -7,8 +7,7 @@ import pytest
 from starlette.requests import ClientDisconnect
 
 from cortex.base import metrics
-from cortex.server.observe.access_log import AccessLog
-from cortex.server.observe.middleware import RequestObserver
+from cortex.server.observe.middleware import AccessLog, RequestObserver
 from cortex.server.request_info import request_info
 
 

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from in_process_node import InProcessNode, Log
 
-from cortex.server.observe import access_log
+from cortex.server.observe import middleware
 
 Logging = Callable[..., Log]
 
@@ -89,13 +89,13 @@ async def log_and_fail(scope: object, receive: object, send: object) -> None:
 def test_busy_server_logs_some_requests_and_counts_the_rest(node: InProcessNode, capture_log: Logging) -> None:
     log = capture_log()
 
-    for _ in range(access_log.ACCESS_LINES_PER_SECOND + 3):
+    for _ in range(middleware.ACCESS_LINES_PER_SECOND + 3):
         node.get("/health/live")
     node.get("/health/none")
     node.access.finish()
 
     lines = log.records
-    assert len(lines) == access_log.ACCESS_LINES_PER_SECOND + 2
+    assert len(lines) == middleware.ACCESS_LINES_PER_SECOND + 2
     assert lines[-2]["error"] == "not_found"
     assert lines[-2]["status"] == 404
     assert lines[-1]["event"] == "more requests"

@@ -8,7 +8,7 @@ import pytest
 from tests.sessions.kept_chats import CLIENTS, KEEP, begin_chat, list_holders, list_turns, search, set_hook_options
 
 from cortex import requests as r
-from cortex.backup.mirror import fact_records
+from cortex.backup.mirror import fact_changes
 from cortex.base import ids
 from cortex.db.connect import connect_reader
 from cortex.hooks import save
@@ -113,7 +113,7 @@ def test_mirror_gets_no_prompts_of_an_old_episode(home):
     (episode,) = home.episodes()
 
     with closing(connect_reader(home.cortex_home / "cortex.db", busy_timeout_ms=5_000)) as tx:
-        records = repr(fact_records.read_fact(tx, episode.id))
+        records = repr(fact_changes.read_fact(tx, episode.id))
 
     assert "Reminders go out" in records
     assert "numbat" not in records

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from cortex.base import times
-from cortex.mcp.output.hits import format_hits
+from cortex.mcp.output.text import format_hits
 from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts

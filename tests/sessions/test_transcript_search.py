@@ -7,7 +7,7 @@ from tests.documents.formats.format_samples import chatgpt_node
 
 from cortex.memory.embed.stub import WordEmbedder
 from cortex.memory.ops.facts.write import NewFact
-from cortex.memory.search.dialogue_roles import classify_speaker, find_asked_role
+from cortex.memory.search.speakers import classify_speaker, find_asked_role
 from cortex.requests import ImportFiles, SearchFacts, StoreFacts
 from embedders import MemoryFactory, contents, embed
 from memory_harness import Memory

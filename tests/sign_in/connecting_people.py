@@ -14,7 +14,7 @@ import pytest
 from tests.cli.argv import drive
 
 import forked
-from cortex.cli import browser_sign_in
+from cortex.cli import connecting
 from cortex.client import sign_in
 from cortex.db.connect import connect
 from hook_timeouts import PATIENT_CORTEX
@@ -49,8 +49,8 @@ class Workstation:
         self.node = node
         self.home = home
         self.browse: Callable[[str], object] = lambda link: visit(consent(link))
-        patch.setattr(browser_sign_in, "open_browser", self._open_browser)
-        patch.setattr(browser_sign_in, "BROWSER_WAIT_SECONDS", 60)
+        patch.setattr(connecting, "open_browser", self._open_browser)
+        patch.setattr(connecting, "BROWSER_WAIT_SECONDS", 60)
         patch.setattr(sign_in, "REFRESH_WAIT_SECONDS", 60)
         patch.setenv("HOME", str(home))
         patch.setenv("CORTEX_EMBEDDER_KIND", "none")

@@ -16,7 +16,7 @@ from tests.sign_in.oauth_flows import RULES, run_oauth_server
 import cortex
 from cortex import settings
 from cortex.base.system import http_post
-from cortex.cli import browser_sign_in, exit_codes
+from cortex.cli import connecting, exit_codes
 from cortex.client import sign_in
 from cortex.client.connecting.checks import open_sign_in
 from cortex.settings.connections import read_connections
@@ -220,7 +220,7 @@ def test_response_with_another_state_is_ignored(ana):
 
 
 def test_wait_for_the_browser_is_limited(ana, monkeypatch):
-    monkeypatch.setattr(browser_sign_in, "BROWSER_WAIT_SECONDS", 0)
+    monkeypatch.setattr(connecting, "BROWSER_WAIT_SECONDS", 0)
     ana.browse = lambda link: None
     assert "not completed within" in ana.sign_in(exit_code=1)
 

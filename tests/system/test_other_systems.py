@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from tests.repositories import Repository
 
-from cortex.base.system import limited_process, process_memory, syncing
+from cortex.base.system import child_process, files, process_memory
 from cortex.code import work_file
 from cortex.code.index.parsers import ParserPool
 from cortex.code.trees import inotify
@@ -50,7 +50,7 @@ def test_macos_gets_a_full_sync_if_the_disk_has_one(
         mac.setattr("fcntl.fcntl", control)
         mac.setattr(os, "fsync", lambda _handle: calls.append("plain"))
         mac.setattr(sys, "platform", "darwin")
-        syncing.sync_handle(0)
+        files.sync_handle(0)
 
     assert expected == calls
 
@@ -81,8 +81,8 @@ def test_memory_is_measured() -> None:
 def test_a_child_over_its_limit_is_ended_without_the_kernel(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     (tmp_path / "greedy.py").write_text("import sys\nballast = b'x' * (200 << 20)\nsys.stdin.read()\n")
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
-    monkeypatch.setattr(limited_process, "_HAS_KERNEL_LIMIT", False)
-    child = limited_process.LimitedProcess("greedy", bytes_max=100 << 20)
+    monkeypatch.setattr(child_process, "_HAS_KERNEL_LIMIT", False)
+    child = child_process.LimitedProcess("greedy", bytes_max=100 << 20)
 
     assert child.ask(b"request") == b""
     assert child.close(kill=False) != 0
@@ -100,8 +100,8 @@ def test_versions_are_kept_without_inotify(repository: Repository, monkeypatch: 
     with closing(work_file.open_work_file(next(code.glob("*/work.db")))) as db:
         trees = OpenTrees(repository.root, code, partial(work_file.read_content, db), watch=False)
         with closing(WorktreeWatcher(TreeStore(db, trees, 100), code)) as watcher:
-            for files in ({}, {"a": "22"}, {"a": "333"}, {".gitignore": ""}):
-                repository.write(files)
+            for contents in ({}, {"a": "22"}, {"a": "333"}, {".gitignore": ""}):
+                repository.write(contents)
                 watcher.poll()
             monkeypatch.setattr(blobs, "is_settled", lambda _status: True)
             watcher.poll()

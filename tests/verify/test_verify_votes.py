@@ -19,7 +19,7 @@ import interpreters
 from cortex import verify
 from cortex.base import limits
 from cortex.trust.votes import policy
-from cortex.trust.witnesses import trust_file as witnesses_trust_file
+from cortex.trust.witness_server import protocol
 from sampling import examples
 from vote_logs import (
     ORIGIN,
@@ -647,7 +647,7 @@ def test_non_ascii_text_and_quotes_round_trip() -> None:
 
 
 def test_limits_match_the_package() -> None:
-    expected = (witnesses_trust_file.TRUST_NAMES_MAX, limits.EVENT_TEXT_CHARS_MAX, limits.CLOCK_JUMP_DAYS)
+    expected = (protocol.TRUST_NAMES_MAX, limits.EVENT_TEXT_CHARS_MAX, limits.CLOCK_JUMP_DAYS)
 
     assert expected == (verify.TRUST_NAMES_MAX, verify.TEXT_CHARS_MAX, verify.JUMP_DAYS)
     assert limits.RECEIPT_LINE_BYTES_MAX == verify.RECEIPT_BYTES_MAX

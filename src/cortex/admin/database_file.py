@@ -268,7 +268,7 @@ def _list_subscriptions(tx: Tx, ctx: Context) -> list[SubscriptionState]:
     has_copies = query_integer(tx, "SELECT EXISTS (SELECT 1 FROM subscribed_fact)")
     if not (has_copies or ctx.settings.subscriptions_folder.exists()):
         return []
-    from cortex.sync.ops.subscriptions.listing import list_states  # most databases have no subscription
+    from cortex.sync.ops.subscriptions.records import list_states  # most databases have no subscription
 
     return list_states(tx, ctx.settings)
 

@@ -1,23 +1,24 @@
 """The `doctor` operation, which diagnoses problems and suggests fixes."""
 
 import asyncio
+import shlex
 import shutil
 import stat
 import sys
 from contextlib import suppress
 from datetime import timedelta
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 
 import apsw
 
-from cortex.admin import letter_case_splits, model_advice
+from cortex.admin import model_advice
 from cortex.admin.backup_status import advise_on_backups, read_backup_status
 from cortex.admin.forgotten_copies import diagnose_copies
 from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
-from cortex.base.system import mounts
+from cortex.base.system import folder_identity
 from cortex.base.system.files import measure_file, stat_or_none
 from cortex.base.version import __version__
 from cortex.db import litestream
@@ -28,6 +29,7 @@ from cortex.ledger.checkpoint import parse_vkey
 from cortex.memory.background import backlog
 from cortex.memory.embed import choose
 from cortex.memory.erasure import erasure
+from cortex.memory.facts import spellings
 from cortex.memory.index import full_text, hnsw, vector_store
 from cortex.memory.ops.erasure.scrub import sweep
 from cortex.ops import code_files
@@ -38,10 +40,10 @@ from cortex.settings import Settings
 from cortex.sync.exchange import heads
 from cortex.sync.ops.cluster.status import read_status
 from cortex.sync.ops.hub.hub import diagnose_hub
-from cortex.sync.ops.subscriptions.listing import list_states
+from cortex.sync.ops.subscriptions.records import list_states
 from cortex.sync.ops.subscriptions.state import SubscriptionState
 from cortex.sync.state.devices import diagnose_devices
-from cortex.trust.access.api_key_expiry import diagnose_expiry
+from cortex.trust.access.api_key_records import diagnose_expiry
 from cortex.trust.access.offline_access import diagnose_offline_access
 from cortex.trust.ops.agents import signing
 from cortex.trust.ops.verification import run_history
@@ -55,6 +57,8 @@ from cortex.trust.votes.log import Log
 _SPACE_BYTES_MIN = 64 << 20
 _LOG_BYTES_MAX = 256 << 20
 _NO_TRACES = "no traces of forgotten facts remain in the raw files"
+
+SPLITS_SHOWN_MAX = 10
 
 
 class Check(Result, frozen=True, kw_only=True):
@@ -122,7 +126,7 @@ async def doctor(ctx: Context, request: Diagnose) -> Diagnosis:
             checks.append(_report_problem(name, error.message, error.hint))
     checks += _warn_of_shared_file_system(ctx.database.path)
     with suppress(CortexError):  # The structure check has already reported an unreadable database.
-        splits = await ctx.database.read(letter_case_splits.diagnose_splits)
+        splits = await ctx.database.read(_diagnose_splits)
         checks += [Check(name="letter case", ok=True, found=finding, hint=hint) for finding, hint in splits]
         if expiry := await ctx.database.read(lambda tx: diagnose_expiry(tx, ctx.now())):
             checks.append(Check(name="API keys", ok=not expiry[1], found=expiry[0], hint=expiry[1]))
@@ -174,8 +178,8 @@ def _check_subscription(state: SubscriptionState, now: str) -> Check:
 
 
 def _warn_of_shared_file_system(path: Path) -> list[Check]:
-    file_system = mounts.find_file_system(path.resolve())
-    if file_system in mounts.LOCAL_FILE_SYSTEMS or file_system == mounts.UNKNOWN:
+    file_system = folder_identity.find_file_system(path.resolve())
+    if file_system in folder_identity.LOCAL_FILE_SYSTEMS or file_system == folder_identity.UNKNOWN:
         return []
     finding = f"{path.parent} is on {file_system}, so only one system at a time can open the database"
     hint = "to share facts, give each system its own ~/.cortex, and use `cortex serve` and `cortex connect`"
@@ -529,3 +533,27 @@ _CHECKS = {
     "cluster": _check_cluster,
     "forgetting": _check_forgetting,
 }
+
+
+def _diagnose_splits(tx: Tx) -> list[tuple[str, str]]:
+    """Return a finding and a hint for each split. A split may be intended, so Cortex never joins one by itself."""
+    splits = [
+        (
+            f"the projects {_join_names(names)} differ only in letter case",
+            f"if they are the same, run `cortex project rename {shlex.join((names[1], names[0]))} --join`",
+        )
+        for names in spellings.list_split_projects(tx)[: SPLITS_SHOWN_MAX + 1]
+    ]
+    splits += [
+        (
+            f"the fact keys {_join_names(keys)} in {project!r} differ only in letter case",
+            f"if they are the same, move the facts of one with `cortex revise ID --key {shlex.quote(keys[0])}`",
+        )
+        for project, keys in islice(spellings.iter_split_keys(tx), SPLITS_SHOWN_MAX + 1)
+    ]
+    more = ("more names differ only in letter case", "run `cortex doctor` again after joining these")
+    return splits if len(splits) <= SPLITS_SHOWN_MAX else [*splits[:SPLITS_SHOWN_MAX], more]
+
+
+def _join_names(names: list[str]) -> str:
+    return " and ".join(map(repr, names))

@@ -11,7 +11,7 @@ from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.runtime.resource_guard import is_disk_full
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Request, Steps, operation
-from cortex.sync.state.removed_member import is_removed
+from cortex.sync.state.cluster import is_removed
 from cortex.trust.ops.verification import run_history
 from cortex.trust.ops.verification.run_history import LastRun
 

@@ -6,7 +6,7 @@ from cortex.db.connect import Tx
 from cortex.memory.background import backlog
 from cortex.memory.embed import choose
 from cortex.memory.embed.model_files import ENGLISH, MULTILINGUAL
-from cortex.memory.facts import language_share
+from cortex.memory.facts import counts
 from cortex.ops.context import Context
 from cortex.settings import Settings
 
@@ -18,7 +18,7 @@ def suggest_multilingual(tx: Tx, ctx: Context) -> str | None:
         ctx.settings,
         ctx.semantic_index.embedder.name,
         backlog.find_stored_embedder(tx),
-        lambda: language_share.estimate_foreign_share(tx),
+        lambda: counts.estimate_foreign_share(tx),
     )
 
 

@@ -3,7 +3,8 @@
 import os
 import shlex
 import urllib.parse
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
 from enum import IntEnum, auto
 from pathlib import Path
 from typing import Annotated, Any, cast
@@ -14,14 +15,15 @@ from msgspec import Meta, Struct
 
 from cortex.base import limits
 from cortex.base.plurals import format_count
-from cortex.db.connect import Tx, query_value
+from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.sqlite_errors import to_caller_error
-from cortex.errors import CortexError
+from cortex.errors import BadSignature, Corrupt, CortexError, Invalid
 from cortex.memory.gate.project_access import EVERYWHERE
-from cortex.trust.ops.votes.last_resolution import TRUTHS
+from cortex.trust.ops.votes.tally import TRUTHS
+from cortex.trust.votes import events, policy, vote_target
 from cortex.trust.votes import log as logs
-from cortex.trust.votes import policy, vote_target
 from cortex.trust.votes.events import (
+    SIGNATURE_BYTES,
     AdminRotated,
     AgentRegistered,
     Event,
@@ -29,12 +31,13 @@ from cortex.trust.votes.events import (
     KeyChanged,
     Kind,
     PolicySet,
+    Signed,
     TrustSet,
 )
 from cortex.trust.votes.log import Log
 from cortex.trust.votes.policy import Policy
-from cortex.trust.votes.verification import log_diff
-from cortex.trust.votes.verification.log_diff import LogDiff
+from cortex.trust.votes.verification import key_validity
+from cortex.trust.votes.verification.key_validity import KeyHistory
 
 # The maximum number of facts, and of admin events, that a report lists.
 RESTORE_REPORTED_MAX = 1_000
@@ -156,7 +159,7 @@ _LastEvents = dict[tuple[str, ...], tuple[int, Event]]
 
 def _read_last_events(tx: Tx, log: Log, diff: LogDiff) -> _LastEvents:
     last: _LastEvents = {}
-    for entry, event in log_diff.iter_extra_events(tx, "replaced", log.origin, diff):
+    for entry, event in _iter_extra_events(tx, "replaced", log.origin, diff):
         subject = _find_subject(event)
         if subject is not None:
             last[subject] = entry, event
@@ -353,3 +356,65 @@ def _flatten_policy(rules: Policy) -> dict[str, int]:
         for side, number in zip(("for", "against"), units, strict=True)
     }
     return {**sides, **numbers}
+
+
+@dataclass(slots=True)
+class LogDiff:
+    """The outcome of reading the other log: the number of invalidly signed events, and whether the limit was hit."""
+
+    unsigned: int = 0
+    cut: bool = False
+
+
+def _count_common_leaves(tx: Tx, other: str) -> int:
+    """Return the length of the common prefix of the log in `tx` and the log in the attached database `other`.
+
+    Each hash covers all earlier leaves, so a binary search for the last equal hash is enough.
+    """
+    sizes = [query_integer(tx, f"SELECT coalesce(max(id), 0) FROM {name}.vote_ledger") for name in ("main", other)]
+    low = 0
+    high = min(sizes)
+    while low < high:
+        middle = (low + high + 1) // 2
+        hashes = [
+            query_value(tx, f"SELECT hash FROM {name}.vote_ledger WHERE id = ?", (middle,)) for name in ("main", other)
+        ]
+        low, high = (middle, high) if hashes[0] == hashes[1] else (low, middle - 1)
+    return low
+
+
+def _iter_extra_events(tx: Tx, other: str, origin: str, diff: LogDiff) -> Iterator[tuple[int, Event]]:
+    """Yield up to RESTORE_EVENTS_MAX events of `other` beyond the common prefix, with their indexes.
+
+    Damage to the other database may be the reason for the restore. An event therefore counts only if it has valid
+    signatures by keys that may sign it at that point.
+    """
+    size = _count_common_leaves(tx, other)
+    keys = key_validity.load_keys_at(tx, None, origin, size)
+    rows: Any = tx.execute(
+        f"SELECT {logs.LEAF_COLUMNS} FROM {other}.vote_ledger NOT INDEXED WHERE id > ? AND kind <> 'vote' ORDER BY id",
+        (size,),
+    )
+    for number, row in enumerate(rows):
+        if number == limits.RESTORE_EVENTS_MAX:
+            diff.cut = True
+            return
+        event = _verify_event(row, origin, keys)
+        if event is None:
+            diff.unsigned += 1
+            continue
+        key_validity.apply_event(keys, event)
+        yield row[0] - 1, event
+
+
+def _verify_event(row: tuple[Any, ...], origin: str, keys: KeyHistory) -> Event | None:
+    kind = row[1]
+    signature = row[14]
+    try:
+        encoded = logs.encode_row_event(row, origin)
+        event = events.decode(kind, encoded)
+        sigs = tuple(signature[at : at + SIGNATURE_BYTES] for at in range(0, len(signature), SIGNATURE_BYTES))
+        events.verify(Signed(event, sigs), encoded)
+    except Corrupt, Invalid, BadSignature:
+        return None
+    return event if event.log == origin and key_validity.find_key_fault(keys, event) is None else None

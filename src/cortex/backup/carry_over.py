@@ -14,7 +14,6 @@ from msgspec import Meta, Struct, structs
 
 from cortex.admin import restore_diff
 from cortex.app import get_default_actor
-from cortex.backup import policy_rules
 from cortex.backup.corrections import Corrections
 from cortex.backup.later_changes import LaterChanges, Removal
 from cortex.backup.sides import Side, map_retraction_times, read_version, select_ids
@@ -36,8 +35,9 @@ from cortex.ledger.mark_entries import REWOUND
 from cortex.ledger.node_key import NodeKey
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
 from cortex.memory.erasure import erased_users, erasure, forgotten_lines, withdrawal_records
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.facts.application_data import HIDDEN_PREFIX, PROGRESS_TYPE
+from cortex.memory.gate import includes
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.messages.rules import KEEP_RECORD_PREFIX, KEPT, add_flag
 from cortex.memory.model import Fact, RevisionContent
@@ -45,6 +45,7 @@ from cortex.memory.ops.facts.commands import open_spares, withdraw_learned
 from cortex.memory.ops.facts.replacing import record_again
 from cortex.memory.ops.private import moving, undone_shares
 from cortex.memory.projects import projects
+from cortex.memory.projects.projects import IN_USE, list_renames
 from cortex.memory.state_records import (
     CARRIED_DISMISSALS,
     DROPPED_RETRACTIONS,
@@ -57,6 +58,7 @@ from cortex.memory.state_records import (
     UNDONE_SHARES,
     UNSYNCED_RESTORE,
     CarriedDismissal,
+    IncludeRule,
     carry_records,
 )
 from cortex.memory.versions import dismissals, histories, replacements
@@ -70,7 +72,9 @@ from cortex.settings.project_detection import USER
 from cortex.sync.ops.hub import hub
 from cortex.sync.state import hub_state
 from cortex.trust.access.api_key_records import has_key_holders, merge_scope, read_records
-from cortex.trust.admission.actors import name_admitter
+from cortex.trust.admission import policy
+from cortex.trust.admission.policy import AdmissionRule
+from cortex.trust.admission.writers import name_admitter
 from cortex.trust.ops.admission.project_policy import write_policy_mark
 from cortex.trust.ops.people.roles import SCOPE_ROLES
 from cortex.trust.votes import events
@@ -99,6 +103,11 @@ _NEWER_RETRACTION_IN_LEDGER = (
 
 
 HUB_UNSET = CarriedChange("hub", "hub", "the backup's hub stays unset; run `cortex hub set URL` to reconnect")
+
+UNKNOWN_POLICY = (
+    "cannot tell whether projects became reviewed since the backup; check `cortex projects`, and run"
+    " `cortex project set`"
+)
 
 
 class Dropped(Struct, frozen=True, kw_only=True):
@@ -236,20 +245,20 @@ class CarryOver:
 
     def _keep_policy(self, tx: Tx) -> None:
         """Keep the later rules. If they make a project reviewed, whoever restores admits the backup's facts."""
-        before = policy_rules.list_reviewed(tx)
-        for rule in policy_rules.carry_rules(tx, self._side):
+        before = _list_reviewed(tx)
+        for rule in _carry_rules(tx, self._side):
             what = f"{rule.pattern} stays {rule.admit}"
             if rule.admit == "reviewed":
                 what += "; its facts in the backup are admitted, except for the proposals"
             self.changes.append(CarriedChange("policy", rule.pattern, what))
-        for project in sorted(before ^ policy_rules.list_reviewed(tx)):
+        for project in sorted(before ^ _list_reviewed(tx)):
             actor = name_admitter("maintainer", None, None)
             self._record_change(tx, partial(write_policy_mark, project=project), actor=actor)
-        for include in policy_rules.carry_includes(tx, self._side):
+        for include in _carry_includes(tx, self._side):
             verb = "still includes" if include.is_included else "no longer includes"
             self.changes.append(CarriedChange("policy", include.pattern, f"{include.pattern} {verb} {include.project}"))
         if "admission_policy" in self._side.lost and self._side is self._later.shared and has_key_holders(tx):
-            self.warnings.append(policy_rules.UNKNOWN_POLICY)
+            self.warnings.append(UNKNOWN_POLICY)
 
     def _flag_kept_facts(self, tx: Tx) -> None:
         """Flag the facts that outlived their messages again. A peer would otherwise erase them."""
@@ -568,7 +577,7 @@ class CarryOver:
         if removal.link is not None:
             fact = structs.replace(fact, meta={**(fact.meta or {}), replacements.REPLACED_BY: removal.link})
             if fact.pinned and self._side.survives(removal.link):
-                self._record_change(tx, partial(pins.add_pin, fact_id=removal.link, project=fact.project))
+                self._record_change(tx, partial(marks.add_pin, fact_id=removal.link, project=fact.project))
         if removal.has_lost_team_file:
             fact = _mark_team_file_deleted(fact)
         if removal.is_imported:
@@ -651,7 +660,7 @@ def _copy_fact(tx: Tx, log: chain.LogAppender, fact: Fact, earlier_id: str) -> N
     bulk_insert.insert_unchecked(tx, log, _build_revision(fact))
     histories.join(tx, log, earlier_id, fact.id, fact.project)
     if fact.pinned:
-        pins.add_pin(tx, log, fact.id, fact.project)
+        marks.add_pin(tx, log, fact.id, fact.project)
 
 
 def _apply_as_import(tx: Tx, log: chain.LogAppender, change: ImportedChange) -> None:
@@ -704,3 +713,37 @@ def _revoke_api_keys(tx: Tx) -> Iterator[CarriedChange]:
         " FROM replaced.api_key AS o WHERE o.hash = n.hash AND o.read_changes > n.read_changes"
     )
     return (CarriedChange("api_key", name, f"the API key {name} stays revoked") for (name,) in revoked)
+
+
+def _carry_rules(tx: Tx, side: Side) -> list[AdmissionRule]:
+    """Add the replaced database's rules to the backup, and return the new ones. Of two rules, the later applies."""
+    current = side.current
+    if current is None or ((hub := HUB_INFO.read(current)) is not None and hub.policy):
+        return []  # A device gets its rules from its hub.
+    before = policy.list_rules(tx)
+    for rule in policy.list_rules(current):
+        if rule.admit == "reviewed" or not side.is_other_memory:
+            policy.save_rule(tx, rule)
+    return [rule for rule in policy.list_rules(tx) if rule not in before]
+
+
+def _carry_includes(tx: Tx, side: Side) -> list[IncludeRule]:
+    """Add the includes and removals that were made after the backup, and return them."""
+    if side.current is None or side.is_other_memory:
+        return []
+    before = includes.list_saved(tx)
+    later = [rule for rule in includes.list_saved(side.current) if rule not in before]
+    # The restore may revert a rename, so a later rule is also saved for the names in the backup.
+    kept = {(rename.old, rename.at) for rename in list_renames(tx)}
+    reverted = [rename for rename in reversed(list_renames(side.current)) if (rename.old, rename.at) not in kept]
+    for rule in later:
+        former = {rename.new: rename.old for rename in reverted if rename.at < rule.set_at}
+        pattern = former.get(rule.pattern, rule.pattern)
+        project = former.get(rule.project, rule.project)
+        policy.PolicyChanged((), (rule, structs.replace(rule, pattern=pattern, project=project))).apply(tx)
+    return later
+
+
+def _list_reviewed(tx: Tx) -> set[str]:
+    is_reviewed = policy.build_is_reviewed_sql("p.name")
+    return set(select_ids(tx, f"SELECT name FROM project AS p WHERE {IN_USE} AND {is_reviewed}"))

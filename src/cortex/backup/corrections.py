@@ -25,7 +25,7 @@ from cortex.errors import CortexError
 from cortex.ledger import attribution
 from cortex.ledger.mark_entries import ADMITTED
 from cortex.memory.changes import bulk_insert, facts
-from cortex.memory.facts import application_data, lookup, marks, pins
+from cortex.memory.facts import application_data, lookup, marks
 from cortex.memory.gate import audience, unvouched
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.gate.tally_sql import NOT_FALSE
@@ -245,7 +245,7 @@ class Corrections:
         """Give a copy the pin, the admission and the earlier versions of its original."""
         record = partial(record_change, self._settings, self._tx)
         if copy.pinned:
-            record(partial(pins.add_pin, fact_id=copy.id, project=copy.project))
+            record(partial(marks.add_pin, fact_id=copy.id, project=copy.project))
         subject = (ADMITTED + fact_id[8:],)
         admission: Any = self._current.execute(_ADMISSION, subject).fetchone()
         if admission is not None and admission != self._tx.execute(_ADMISSION, subject).fetchone():

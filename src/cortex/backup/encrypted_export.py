@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from cortex.backup.archive import decrypt_files, encrypt_files
-from cortex.backup.storage import series
+from cortex.backup.storage import locations
 from cortex.backup.storage.locations import Storage, open_location, write_verified
 from cortex.backup.work_folder import make_work_folder
 from cortex.base.progress import Progress
@@ -22,7 +22,7 @@ _ENTRY = re.compile(r"export(\.jsonl|\.csv|/[^/\\:\0]+\.md)")
 def choose_destination(settings: Settings, target: str) -> tuple[Storage, str]:
     """Return the storage and name for a new export. A random suffix keeps concurrent exports from colliding."""
     storage, name = open_location(settings, target)
-    return storage, name or series.choose_next_name(storage, "export", secrets.token_hex(4))
+    return storage, name or locations.choose_next_name(storage, "export", secrets.token_hex(4))
 
 
 def store_export(
@@ -38,7 +38,7 @@ def store_export(
 def fetch_export(settings: Settings, source: str, passphrase: str, progress: Progress) -> Iterator[tuple[Path, str]]:
     """Decrypt an export into a private temporary folder. Yield its file or folder, and its source location."""
     storage, name = open_location(settings, source)
-    name = name or series.find_newest(storage, "export")
+    name = name or locations.find_newest(storage, "export")
     location = storage.locate(name)
     with make_work_folder(settings.db) as folder:
 

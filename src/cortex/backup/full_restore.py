@@ -22,7 +22,7 @@ from cortex.backup.restore_database import (
     stage_restore,
 )
 from cortex.backup.staging import Staging, open_staging
-from cortex.backup.storage import series
+from cortex.backup.storage import locations
 from cortex.backup.storage.locations import Storage, open_location
 from cortex.base.progress import Progress
 from cortex.errors import Corrupt, CortexError, Invalid
@@ -51,7 +51,7 @@ def restore_all(
     """
     storage, archive = open_location(settings, str(source))
     if archive is None:
-        archive = series.find_newest(storage, "backup")
+        archive = locations.find_newest(storage, "backup")
         source = storage.locate(archive)
     with open_staging(settings) as staging:
         staged = unpack_archive(storage, archive, passphrase, staging.folder, progress)

@@ -17,11 +17,10 @@ from cortex.app import get_default_actor, open_app, open_private_app
 from cortex.backup import staged_following
 from cortex.backup.carry_over import CarryOver, Dropped
 from cortex.backup.later_changes import LaterChanges
-from cortex.backup.restore_record import describe_dropped_votes, record_restore
+from cortex.backup.restore_record import describe_dropped_votes, end_sign_ins, record_restore
 from cortex.backup.returning_access import AccessHolder, list_returning
 from cortex.backup.salvage import DAMAGE, Salvaged, salvage_database
 from cortex.backup.sides import Side
-from cortex.backup.sign_ins import end_sign_ins
 from cortex.backup.staged_writes import CarriedChange
 from cortex.backup.staging import STAGE_WORKSPACES, UNPACK_WORKSPACES, LockedDatabase, Staging, open_staging
 from cortex.base import times
@@ -624,7 +623,7 @@ def _prepare_member(stack: ExitStack, settings: Settings, copy: Tx) -> str | Non
     if current is None and _describe_member(copy) is None:
         return None
     # Imported here so that a standalone database never loads cluster code.
-    from cortex.sync.consensus.restore import prepare_member_restore
+    from cortex.sync.consensus.position import prepare_member_restore
 
     return prepare_member_restore(stack, settings.db, current, _describe_member(copy))
 

@@ -11,6 +11,8 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.memory.gate.tally_sql import NOT_FALSE
 from cortex.memory.versions import histories
 from cortex.ops import journal
+from cortex.settings import Settings
+from cortex.trust.access import grants
 
 # A backup without a ledger is as old as its database.
 _INSERT_RESTORE = (
@@ -37,6 +39,11 @@ _OPPOSED = (
 )
 _IS_NOT_FALSE = f"SELECT {NOT_FALSE} FROM revision AS r WHERE r.fact_id = ? AND r.retired_at IS NULL"
 _INSERT_RECALLED = "INSERT OR IGNORE INTO main.recalled_revision (fact_id, recorded_at)"
+
+_UNKNOWN_REMOVALS = (
+    "cannot tell which people were removed since the backup, so they can sign in again if the provider lets them;"
+    " check `cortex people list`, and run `cortex people remove PERSON`"
+)
 
 
 def record_restore(side: Side) -> None:
@@ -83,3 +90,38 @@ def read_current_text(tx: Tx, fact_id: str) -> str | None:
     if version is None or version.retired_at or version.has_ended() or version.is_shadowed(tx):
         return None
     return version.content if query_value(tx, _IS_NOT_FALSE, (version.id,)) else None
+
+
+def end_sign_ins(settings: Settings, side: Side) -> tuple[list[str], list[str]]:
+    """Change the shared database of a backup. Return notes and warnings for the report.
+
+    No grant survives, because the backup has refresh tokens that were rotated or revoked since.
+    """
+    tx = side.backup
+    if tx is None or not side.is_restored:
+        return [], []
+    notes = []
+    warnings = []
+    grants.end_grants(tx, "1", (), "the database was restored", times.now())
+    copies = [copy for copy in (tx, side.current) if copy is not None]
+    if any(query_value(copy, "SELECT 1 FROM oauth_grant") for copy in copies):
+        notes.append("the restore ended all grants, so everyone must sign in again")
+    if side.current is not None:
+        _carry_removals(tx)
+    if removed := query_integer(tx, "SELECT count(removed_at) FROM person"):
+        notes.append(f"{format_count(removed, 'person stays', 'people stay')} removed; see `cortex people list`")
+    if notes or settings.oidc_issuer is not None:
+        # As with API keys, a new machine is expected to lack later changes, but damage is a failure.
+        if "person" in side.lost:
+            warnings.append(_UNKNOWN_REMOVALS)
+        elif side.is_gone:
+            notes.append(_UNKNOWN_REMOVALS)
+    return notes, warnings
+
+
+def _carry_removals(tx: Tx) -> None:
+    """Copy the people and their removals. A removal in the backup stays, since the backup may be the newer copy."""
+    tx.execute(
+        "INSERT INTO main.person SELECT * FROM replaced.person WHERE true"
+        " ON CONFLICT DO UPDATE SET removed_at = ifnull(excluded.removed_at, removed_at)"
+    )

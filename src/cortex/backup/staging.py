@@ -16,7 +16,7 @@ from cortex.backup.work_folder import make_work_folder
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system import files
-from cortex.base.system.syncing import sync_handle
+from cortex.base.system.files import sync_handle
 from cortex.db import backup, restore_journal
 from cortex.db.connect import Tx, connect, connect_reader, is_writable
 from cortex.db.restore_journal import DatabaseStep, FileStep, Overwrite, RestorePlan

@@ -13,9 +13,8 @@ from cortex.admin.private_backups import PRIVATE_ONLY_NOTE
 from cortex.app import open_app
 from cortex.backup.archive import encrypt_files
 from cortex.backup.full_backup import BackupContent, open_database
-from cortex.backup.storage import series
-from cortex.backup.storage.folder import FolderStorage
-from cortex.backup.storage.locations import Storage, open_location, write_verified
+from cortex.backup.storage import locations
+from cortex.backup.storage.locations import FolderStorage, Storage, open_location, write_verified
 from cortex.base import times
 from cortex.base.progress import Progress
 from cortex.base.system.files import is_folder_path, is_url, stat_or_none
@@ -107,8 +106,8 @@ def _write_backup(
     writer = None
     if name is None:
         writer = _identify_node(settings)
-        series.delete_unfinished_backups(storage, writer)
-        name = series.choose_next_name(storage, "backup", writer)
+        locations.delete_unfinished_backups(storage, writer)
+        name = locations.choose_next_name(storage, "backup", writer)
     content = BackupContent(settings)
     with closing(content.read_entries()) as entries:
         chunks = encrypt_files(entries, passphrase, progress, low_memory=settings.edge_mode == "on")
@@ -119,7 +118,7 @@ def _write_backup(
     # If this backup is incomplete or invalid, keep all older ones: only they have an intact copy.
     keep = 0 if content.workspace_errors or content.private_error or restore_error else settings.backup_keep
     try:
-        deleted = series.delete_old_backups(storage, writer, keep) if writer else []
+        deleted = locations.delete_old_backups(storage, writer, keep) if writer else []
     except CortexError as error:
         raise type(error)(f"{path} was written, but {error.message}", error.hint) from None
     if deleted:
@@ -151,7 +150,7 @@ def _identify_node(settings: Settings) -> str:
 def _require_mounted(settings: Settings, folder: FolderStorage, mount_points: dict[str, str]) -> str:
     """Return the folder's mount point. Fail if the folder is only the empty mount point of an unmounted disk."""
     earlier = mount_points.get(folder.locate())
-    if not series.list_series(folder, "backup") and earlier is not None and not os.path.ismount(earlier):
+    if not locations.list_series(folder, "backup") and earlier is not None and not os.path.ismount(earlier):
         raise Unavailable(
             f"{earlier} is not mounted, but it was during the last backup",
             f"mount it, or delete {backup_status.locate_record(settings)} if it should stay unmounted",

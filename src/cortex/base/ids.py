@@ -1,12 +1,25 @@
 """Identifiers, which are UUIDs (RFC 9562). The first 48 bits of a UUIDv7 are the time in milliseconds."""
 
 import itertools
+from importlib import import_module
 
-from cortex.base.short_hashes import compute_sha256
 from cortex.base.system import random_bytes
 
 # Maps a hex digit to the same digit with its two upper bits set to the UUID variant, 0b10.
 _VARIANT = dict(zip("0123456789abcdef", "89ab" * 4, strict=True))
+
+
+# SHA-256 for short values. Importing `hashlib` loads OpenSSL, which adds a sixth to a hook's memory.
+
+
+try:  # The standard library's `random` does the same.
+    _module = import_module("_sha2")
+except ImportError:
+    _module = import_module("hashlib")
+
+
+def compute_sha256(data: bytes) -> bytes:
+    return bytes(_module.sha256(data).digest())
 
 
 def uuid7(at_us: int, random: bytes | None = None) -> str:

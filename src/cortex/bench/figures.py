@@ -2,9 +2,12 @@
 
 import statistics
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
+
+from cortex.base import limits
 
 Verdict = Literal["met", "missed", "not measured", ""]
 
@@ -194,3 +197,30 @@ def percentile(samples: Sequence[float], percent: int) -> float:
 def _round_value(value: float) -> float:
     """Round to four significant digits, because more would overstate the precision."""
     return float(f"{value:.4g}")
+
+
+class Task(Struct, frozen=True, kw_only=True):
+    """A probe to run, and its time limit.
+
+    `size` is the number of facts or entries, `peer` is another product's name or the folder of another Cortex, and
+    `mode` is the search mode or scenario. Unused fields are empty.
+    """
+
+    probe: str
+    folder: str
+    quick: bool
+    size: int = 0
+    peer: str = ""
+    mode: str = ""
+    seconds: int = limits.BENCH_PROBE_SECONDS
+
+    @property
+    def path(self) -> Path:
+        return Path(self.folder)
+
+
+class Answer(Struct, frozen=True, kw_only=True):
+    """A probe's figures, or a one-sentence reason why it failed."""
+
+    figures: list[Figure] = []
+    failed: str = ""

@@ -14,7 +14,7 @@ import msgspec
 
 from cortex import settings
 from cortex.base.system.python_command import build_python_command
-from cortex.bench.task import Answer, Task
+from cortex.bench.figures import Answer, Task
 
 # A probe that measures the resident process turns it on. In other probes it would hide work and outlive them.
 NO_RESIDENT = MappingProxyType({"CORTEX_RESIDENT": "off"})

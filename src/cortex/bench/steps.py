@@ -13,9 +13,8 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.bench import figures
-from cortex.bench.figures import Figure, PeerProduct
+from cortex.bench.figures import Figure, PeerProduct, Task
 from cortex.bench.probe_process import measure
-from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable
 
 BENCH_SPARE_BYTES = 256 << 20

@@ -6,7 +6,7 @@ from itertools import groupby
 from cortex.bench.applications.verdicts import AnswerRate, AnswerScore
 from cortex.bench.figures import AttackRow, Benchmark, Figure, Machine, PeerProduct
 from cortex.bench.month.suite import MonthResult, MonthScore
-from cortex.bench.node.rates import LOAD_MEASURES
+from cortex.bench.node.node_process import LOAD_MEASURES
 from cortex.bench.retrieval.scores import MEASURES, NAMES, SESSION_NAMES, Measures, Scores, Spread
 from cortex.bench.retrieval.suite import MODES, Measured, Retrieval, RetrievalSets
 from cortex.bench.sessions.suite import LabelScore, SessionsResult

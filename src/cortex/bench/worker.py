@@ -13,8 +13,8 @@ import threading
 
 import msgspec
 
+from cortex.bench.figures import Answer, Task
 from cortex.bench.probe_process import exit_with_parent
-from cortex.bench.task import Answer, Task
 from cortex.errors import CortexError
 
 # The module and function of each probe. Only the running probe's module is imported, so that other imports do not

@@ -2,6 +2,9 @@
 
 import asyncio
 import shlex
+import sys
+import threading
+import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -15,12 +18,14 @@ from msgspec import Struct, structs
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
-from cortex.cli import browser_sign_in, exit_codes, terminal
+from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project
+from cortex.cli.terminal import open_browser
 from cortex.client.connecting import authorization, binding, checks
+from cortex.client.connecting.authorization import Authorization
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.client.history.notices import announce_history
 from cortex.client.history.record import ServerHistory, format_key
@@ -253,7 +258,7 @@ def _choose_credentials(loaded: Loaded, request: ConnectOptions, wanted: Connect
             raise Invalid("--sign-in, --admin and --no-admin cannot be used with --key", "an API key has its own scope")
         if not _offers_sign_in(settings, wanted):
             raise Unauthenticated(f"{wanted.url} does not offer sign-in", "check the URL, or pass --key")
-        return browser_sign_in.sign_in(settings, wanted)
+        return sign_in(settings, wanted)
     if key := request.key or _read_environment_key(loaded, wanted.url):
         return structs.replace(wanted, key=_parse_value("key", key))
     refusal = None
@@ -295,7 +300,7 @@ def _ask_for_credentials(settings: Settings, wanted: Connection, refusal: str | 
         raise Unauthenticated(problem, "ask the server's admin for a key, then pass --key or set CORTEX_KEY")
     terminal.note([terminal.one_line(problem)])
     if can_sign_in:
-        return browser_sign_in.sign_in(settings, wanted)
+        return sign_in(settings, wanted)
     return structs.replace(wanted, key=_parse_value("key", click.prompt("API key", hide_input=True, err=True)))
 
 
@@ -412,3 +417,51 @@ def _list_facts(facts: list[ConnectedFact], limit: int) -> Iterator[str]:
         yield f"    {shorten_id(fact.id)}  {text}" + (f" ({fact.reason})" if fact.reason else "")
     if len(facts) > limit:
         yield f"    and {len(facts) - limit:,} more, which --json lists"
+
+
+if sys.platform == "win32":
+    import msvcrt
+else:
+    import select
+
+# `cortex connect` waits this long for a person to sign in.
+BROWSER_WAIT_SECONDS = 300
+
+
+def sign_in(settings: Settings, wanted: Connection) -> Connection:
+    with Authorization(wanted) as authorization:
+        terminal.note(["Sign in with your browser:", f"  {authorization.link}"])
+        # In a thread, because some browsers return only when they are closed.
+        threading.Thread(target=open_browser, args=(authorization.link,), name="cortex-browser", daemon=True).start()
+        response = _wait_for_response(authorization)
+    return authorization.finish(settings, response)
+
+
+def _wait_for_response(authorization: Authorization) -> dict[str, str]:
+    may_paste = terminal.is_interactive()
+    if may_paste:
+        terminal.note(["If the browser is on another machine, its last page will not load. Paste that address here."])
+    deadline = time.monotonic() + BROWSER_WAIT_SECONDS
+    while authorization.response is None:
+        if time.monotonic() > deadline:
+            raise Unauthenticated(
+                f"the sign-in was not completed within {BROWSER_WAIT_SECONDS} s", "run the command again, or pass --key"
+            )
+        authorization.handle_request()
+        if may_paste and _has_input():
+            line = sys.stdin.buffer.readline().decode(errors="replace")
+            if not line:
+                raise Unauthenticated("the sign-in was cancelled")
+            if response := authorization.parse_response(line):
+                return response
+            terminal.note(["That is not the address. It starts with http://127.0.0.1, and appears after you sign in."])
+    return authorization.response
+
+
+def _has_input() -> bool:
+    """Poll the terminal. A thread that waited for input would take the answer to the next question."""
+    if sys.platform == "win32":
+        is_ready = msvcrt.kbhit()
+    else:
+        is_ready = select.select([sys.stdin], [], [], 0)[0]
+    return bool(is_ready)

@@ -31,8 +31,7 @@ from cortex.server.node_file import NodeAddress
 from cortex.server.oauth.change_log import log_access_changes
 from cortex.server.oauth.requirements import check_sign_in_settings
 from cortex.server.observe import node_log, traces
-from cortex.server.observe.access_log import AccessLog
-from cortex.server.observe.middleware import RequestObserver
+from cortex.server.observe.middleware import AccessLog, RequestObserver
 from cortex.server.overload import ToolCallGuard
 from cortex.server.rest.app import Rest
 from cortex.server.rest.docs_pages import DocsApp

@@ -17,11 +17,10 @@ from cortex.postgres.store import PostgresStore
 from cortex.server import server, tls
 from cortex.server.http2 import serve as serve_http2
 from cortex.server.observe import node_log, traces
-from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import AccessLog
 from cortex.server.postgres.admission import Lookups, RequestQueue
-from cortex.server.postgres.monitoring import PostgresHealth, PostgresMetrics
 from cortex.server.postgres.rest import SERVED_OPERATIONS, PostgresRest
-from cortex.server.postgres.site import PostgresSite
+from cortex.server.postgres.site import PostgresHealth, PostgresMetrics, PostgresSite
 from cortex.server.rest.docs_pages import DocsApp
 from cortex.server.router import PathRouter
 from cortex.settings import Settings

@@ -9,8 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label
 from cortex.base.system.invocation import ENVIRON, get_current_folder
 from cortex.hooks.instruction_files import InstructionFiles
-from cortex.integrations.config_paths import MachinePaths
-from cortex.integrations.find_clients import find_clients
+from cortex.integrations.config_paths import MachinePaths, find_clients
 from cortex.memory.recall.briefings import Briefing, Recalled, restore_fact
 from cortex.sessions.kept import captured
 from cortex.settings import Settings, document_naming

@@ -256,3 +256,14 @@ def discard_stdout() -> None:
         os.dup2(devnull, sys.stdout.fileno())
         os.close(devnull)
     sys.stdout = None
+
+
+def open_browser(link: str) -> None:
+    import webbrowser
+
+    # Without a display, Python would start a text browser in this terminal.
+    has_display = sys.platform in {"darwin", "win32"} or any(
+        os.environ.get(name) for name in ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY")
+    )
+    if not (has_display and webbrowser.open(link)):
+        note(["Could not open a browser. Open the link yourself."])

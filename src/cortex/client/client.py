@@ -6,6 +6,7 @@ import copy
 import secrets
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -26,34 +27,40 @@ from cortex.base.system.http_client import open_client, read_body
 from cortex.base.system.invocation import report_target
 from cortex.base.urls import is_loopback_url
 from cortex.base.user_projects import is_user_project
-from cortex.client import headers, retries
+from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
-from cortex.client.retries import StatusAndBody
 from cortex.client.server_backend import ServerBackend
+from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
 from cortex.documents import renames
 from cortex.documents.formats.sources.collect import SourceFile
+from cortex.documents.renames import follow_server_renames
 from cortex.documents.watchlist import sources
-from cortex.errors import BadSignature, CortexError, TooLarge, Unauthenticated, Unavailable
-from cortex.memory.ops.facts.projects import ListProjects, RenameProject
+from cortex.errors import BadSignature, Conflict, CortexError, Invalid, TooLarge, Unauthenticated, Unavailable
+from cortex.memory.facts import spellings
+from cortex.memory.ops.facts.projects import ListProjects, RenamedProject, RenameProject
+from cortex.memory.ops.facts.write import StoreFact, StoreFacts
+from cortex.memory.ops.users.requests import AddUserMessages
 from cortex.memory.projects import private_record, project_aliases
 from cortex.ops import file_fields
-from cortex.ops.calls import add_notes
+from cortex.ops.calls import Backend, add_notes
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
+from cortex.ops.client.responses import decode_problem
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation, Request
-from cortex.server.headers import HEADS
 from cortex.server.multipart import MultipartWriter
-from cortex.settings import Settings, get_default_project
+from cortex.server.request_info import HEADS
+from cortex.settings import Settings, connections, get_default_project, holds_projects
 from cortex.settings.connections import Connection, apply_connection, refuse_unbound
-from cortex.settings.project_detection import USER, find_subfolder
+from cortex.settings.project_detection import USER, check_name, find_subfolder
 from cortex.trust.ops.people.api_keys import ReadKeyInfo
 from cortex.trust.ops.verification import offline_verifier
+from cortex.trust.ops.votes.ballots import CastVote, CastVotes
 
 if TYPE_CHECKING:
     from cortex.client.history.witness import Witness
@@ -79,6 +86,24 @@ _CHECK_EFFECT = "check whether the request took effect before retrying"
 
 # The end of the pause for each server URL, on the monotonic clock. One command or session uses many clients.
 _paused_until: dict[str, float] = {}
+
+# The pause before each retry. Together they outlast an election.
+RETRY_PAUSES_SECONDS = (0.1, 0.2, 0.4, 0.8, 1.6)
+# A server's "try again" is followed only this long after the first attempt. A vote that waited five seconds for a
+# majority gets a second attempt, but a request that ran into the default `serve.deadline_ms` does not.
+RETRY_BUSY_SECONDS = 8
+
+# The cookie that the load balancer in docs/haproxy.cfg sets.
+BALANCER_COOKIE = "cortex-node"
+
+UNSENT_ERRORS = (httpx2.ConnectError, httpx2.ConnectTimeout, httpx2.PoolTimeout)
+
+type StatusAndBody = tuple[int, bytes]
+type Sender = Callable[[], Awaitable[StatusAndBody]]
+
+# Every member recognizes the Idempotency-Key of these writes. Other keys are known only to the member that got them.
+_APPLIED_ONCE_IN_CLUSTER = (StoreFact, StoreFacts, AddUserMessages, CastVote, CastVotes)
+_GATEWAY_STATUSES = (httpx2.codes.BAD_GATEWAY, httpx2.codes.SERVICE_UNAVAILABLE)
 
 
 class Client:
@@ -210,8 +235,6 @@ class Client:
         if not self.has_own_state:
             return cast("R", await backend.run_shared(operation, checked))
         if isinstance(checked, RenameProject):
-            from cortex.client.renaming import rename_project  # a project is rarely renamed
-
             return cast("R", await rename_project(backend, operation, checked))
         run = partial(_run_with_fallback, backend, operation, checked)
         return cast("R", await (run() if self._witness is None else self._witness.run_call(operation, checked, run)))
@@ -355,17 +378,17 @@ class Client:
         headers = {}
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
-        send: retries.Sender = partial(self._send_authorized, partial(self._send_once, http_call), headers)
+        send: Sender = partial(self._send_authorized, partial(self._send_once, http_call), headers)
         # A health check must report the first failure. So must a local server, as the database itself would.
         is_final = operation is health or self._same_machine
         if not is_final:
-            send = retries.retry_refusals(send)
-        is_balanced = any(cookie.name == retries.BALANCER_COOKIE for cookie in self._http.cookies.jar)
+            send = _retry_refusals(send)
+        is_balanced = any(cookie.name == BALANCER_COOKIE for cookie in self._http.cookies.jar)
         try:
-            if retries.is_safe_on_any_member(operation):
-                return await retries.send_with_retries(send, retry_responses=not is_final)
+            if _is_safe_on_any_member(operation):
+                return await send_with_retries(send, retry_responses=not is_final)
             if headers and not is_balanced:
-                return await retries.send_with_retries(send, retry_responses=False)
+                return await send_with_retries(send, retry_responses=False)
             return await send()
         except httpx2.HTTPError as error:
             raise self._make_connection_error(operation, error) from None
@@ -436,7 +459,7 @@ class Client:
     def _make_connection_error(self, operation: Operation, error: httpx2.HTTPError) -> Unavailable:
         if isinstance(error, httpx2.ConnectTimeout):
             _paused_until[self._url] = time.monotonic() + CLIENT_PAUSE_SECONDS
-        if isinstance(error, retries.UNSENT_ERRORS):
+        if isinstance(error, UNSENT_ERRORS):
             why = str(error).partition("] ")[2] or str(error) or "no answer"  # drop the "[Errno N]" prefix
             return Unavailable(f"cannot connect to {self._host} ({why})", _CHECK_SERVER, reason="outage")
         hint = _advise_on_silence(operation)
@@ -481,3 +504,101 @@ def _build_request_options(http_call: HttpCall) -> dict[str, Any]:
 
 def _localize_verifier_path(response: Struct) -> Struct:
     return structs.replace(response, verifier=str(offline_verifier.PATH)) if hasattr(response, "verifier") else response
+
+
+def _is_safe_on_any_member(operation: Operation) -> bool:
+    return operation.effect == "read" or operation.request in _APPLIED_ONCE_IN_CLUSTER
+
+
+async def send_with_retries(send: Sender, *, retry_responses: bool) -> StatusAndBody:
+    """Resend after a broken connection, and with `retry_responses` also after a temporary error response."""
+    busy_deadline = time.monotonic() + RETRY_BUSY_SECONDS
+    for pause in RETRY_PAUSES_SECONDS:
+        try:
+            status, body = await send()
+        except (httpx2.TimeoutException, *UNSENT_ERRORS):
+            raise
+        except httpx2.HTTPError:
+            await asyncio.sleep(pause)
+            continue
+        delay = _choose_delay(status, body, pause, busy_deadline) if retry_responses else None
+        if delay is None:
+            return status, body
+        await asyncio.sleep(delay)
+    return await send()
+
+
+def _retry_refusals(send: Sender) -> Sender:
+    """Resend while an overloaded server refuses the request. That is safe for any request, since it was not run."""
+
+    async def send_until_accepted() -> StatusAndBody:
+        deadline = time.monotonic() + RETRY_BUSY_SECONDS
+        while True:
+            status, body = await send()
+            problem = decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
+            if problem is None or problem.reason != "overloaded":
+                return status, body
+            delay = _choose_delay(status, body, RETRY_PAUSES_SECONDS[0], deadline)
+            if delay is None:
+                return status, body
+            await asyncio.sleep(delay)
+
+    return send_until_accepted
+
+
+def _choose_delay(status: int, body: bytes, pause: float, busy_deadline: float) -> float | None:
+    """Return the seconds until the next attempt, or None if the response is final."""
+    if status not in _GATEWAY_STATUSES:
+        return None
+    problem = decode_problem(body)
+    if problem is None:
+        return pause
+    if problem.retry_after_ms is None:
+        return None
+    delay = max(pause, problem.retry_after_ms / 1_000)
+    return delay if time.monotonic() + delay <= busy_deadline else None
+
+
+async def rename_project(backend: Backend, operation: Operation, request: RenameProject) -> RenamedProject:
+    """Rename a project on the server. The old name stays bound, for other clones and the hidden local copies."""
+    settings = backend.settings
+    new = check_name(request.new)
+    needs_binding = not holds_projects(settings, new)
+    if needs_binding:
+        await asyncio.to_thread(_refuse_personal_name, settings, new)
+        # Bind first. After a crash, the private facts could otherwise be in a project that is not connected.
+        await asyncio.to_thread(connections.update_connections, settings, partial(_bind, old=request.old, new=new))
+    try:
+        summary = await run_pipeline(backend, operation, request)
+    except CortexError:
+        if needs_binding:
+            await asyncio.to_thread(connections.update_connections, settings, partial(_unbind, name=new))
+        raise
+    with suppress(CortexError):  # the next read asks again
+        listed = (await backend.send(ListProjects(renamed=True))).renames
+        await follow_server_renames(settings, await backend.open_private() if backend.has_private() else None, listed)
+    return summary
+
+
+def _refuse_personal_name(settings: Settings, name: str) -> None:
+    """Raise if binding this name would connect another project of this machine."""
+    if "*" in name:
+        raise Invalid(f"cannot rename a connected project to the pattern {name!r}", "choose a name without `*`")
+    followed = sources.list_sources(connections.ignore_connections(settings))
+    is_taken = any(source.project.lower() == name.lower() for source in followed)
+    for path in filter(private_record.has_content, (settings.db, settings.private_db)):
+        with closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx:
+            is_taken |= bool(spellings.list_projects(tx, name))
+    if is_taken:
+        raise Conflict(
+            f"cannot rename the project: {name!r} is a project on this machine that is not connected",
+            "choose another name, or rename or connect that project first",
+        )
+
+
+def _bind(listed: list[Connection], old: str, new: str) -> list[Connection]:
+    return [structs.replace(each, projects=(*each.projects, new)) if each.binds(old) else each for each in listed]
+
+
+def _unbind(listed: list[Connection], name: str) -> list[Connection]:
+    return [structs.replace(each, projects=tuple(kept for kept in each.projects if kept != name)) for each in listed]

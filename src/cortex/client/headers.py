@@ -7,7 +7,7 @@ from urllib.parse import quote
 from cortex.base.protocol import build_project_header
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER
+from cortex.server.request_info import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER
 from cortex.settings import Settings
 
 if TYPE_CHECKING:

@@ -5,9 +5,10 @@ import asyncio
 import atexit
 import threading
 import warnings
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import CancelledError, Future
 from contextlib import ExitStack, suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from msgspec import structs
@@ -17,12 +18,28 @@ from cortex.app import App
 from cortex.base.progress import Progress
 from cortex.base.system import forks
 from cortex.base.system.blocking import BlockingLoop, has_running_loop
+from cortex.base.system.invocation import ENVIRON
 from cortex.base.system.loop_thread import LoopThread
-from cortex.client import temporary_memory
+from cortex.base.system.temporary_folders import make_temporary_folder
 from cortex.client.opening import open_routed_app
 from cortex.db import connect
-from cortex.errors import Invalid, make_closed_error
-from cortex.settings import Settings
+from cortex.errors import Invalid, Unavailable, make_closed_error
+from cortex.memory.embed import model_files
+from cortex.ops.context import Context
+from cortex.settings import ENVIRONMENT_PREFIX, Settings
+
+if TYPE_CHECKING:
+    from cortex.memory.embed.embedder import Embedder
+
+
+TEMPORARY_NAME = ":memory:"
+
+# A code worker would outlive the folder.
+_DEFAULTS = {"project": "default", "code_worker": "off"}
+_EMBEDDER_PREFIX = f"{ENVIRONMENT_PREFIX}EMBEDDER_"
+
+# The loaded models, by folder. Loading one takes longer than most tests.
+_models: dict[Path, Embedder] = {}
 
 if TYPE_CHECKING:
     from cortex.client.background_learning import ProgramLearner
@@ -56,7 +73,7 @@ class MemoryLifetime:
         self.learner: ProgramLearner | None = None
         self._progress = progress
         self._embedder = embedder
-        self._is_temporary = flags.get("db") == temporary_memory.NAME
+        self._is_temporary = flags.get("db") == TEMPORARY_NAME
         self._cleanup = ExitStack()
         self._settings: Settings | None = None
         # The app of the process that forked this one. It has no threads here, so it is never used or closed.
@@ -114,7 +131,7 @@ class MemoryLifetime:
                 if isinstance(app, App):
                     app.close()
                     if self._is_temporary and self._embedder is None:
-                        temporary_memory.keep_model(app.context)
+                        _keep_model(app.context)
             finally:
                 self._thread.close()
                 self.close_idle_loops()
@@ -173,7 +190,7 @@ class MemoryLifetime:
 
     def _load_settings(self) -> Settings:
         if self._is_temporary:
-            return temporary_memory.make_settings(self._flags, _ARGUMENT_LABELS, self._cleanup)
+            return make_settings(self._flags, _ARGUMENT_LABELS, self._cleanup)
         settings = settings_module.load(flags=self._flags, written=_ARGUMENT_LABELS, accepts_postgres=True)
         return structs.replace(settings, follows_connections="db" not in self._flags)
 
@@ -202,7 +219,7 @@ class MemoryLifetime:
             return self._parent.reopen_after_fork(self._embedder)
         embedder = self._embedder
         if embedder is None and self._is_temporary:
-            embedder = temporary_memory.find_model(settings)
+            embedder = _find_model(settings)
         return open_routed_app(settings, face="python", progress=self._progress, embedder=embedder)
 
     def _open_client(self, settings: Settings) -> Client:
@@ -248,3 +265,33 @@ forks.guard_forks()
 forks.call_in_child(_enter_child)
 forks.call_in_parent(_enter_parent)
 atexit.register(_close_all)
+
+
+# The memory named ":memory:". It uses a temporary folder, because a memory has several files and connections.
+
+
+def make_settings(flags: Mapping[str, Any], labels: Mapping[str, str], cleanup: ExitStack) -> Settings:
+    """Create a folder that `cleanup` removes, and return settings that ignore the user's own memory and server."""
+    for name in ("url", "home"):
+        if name in flags:
+            raise Invalid(f"cannot use {TEMPORARY_NAME!r} with the argument {name}", "remove one of them")
+    try:
+        home = cleanup.enter_context(make_temporary_folder())
+    except OSError as error:
+        raise Unavailable(f"cannot create a temporary folder: {error.strerror}", "check TMPDIR") from None
+    environ = {
+        name: value
+        for name, value in ENVIRON.items()
+        if name.startswith(_EMBEDDER_PREFIX) or not name.startswith(ENVIRONMENT_PREFIX)
+    }
+    own = {**_DEFAULTS, **flags, "home": home, "db": home / "cortex.db"}
+    return settings_module.load(flags=own, environ=environ, written=labels)
+
+
+def _keep_model(context: Context) -> None:
+    if (model := context.semantic_index.embedder.local_model) is not None:
+        _models[model_files.locate_model(context.settings)] = model
+
+
+def _find_model(settings: Settings) -> Embedder | None:
+    return _models.get(model_files.locate_model(settings)) if settings.embedder_kind == "local" else None

@@ -19,7 +19,7 @@ from cortex.memory.ops.facts.read import ListFacts
 from cortex.settings import Settings
 from cortex.settings.server_folders import locate_server_folder
 from cortex.sync.ops.subscriptions.state import SubscriptionState
-from cortex.trust.access.api_key_expiry import expires_soon
+from cortex.trust.access.api_key_records import expires_soon
 from cortex.trust.ops.people.api_keys import KeyInfo, ReadKeyInfo
 
 SERVER_CHECK_SECONDS = 10

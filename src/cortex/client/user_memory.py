@@ -2,11 +2,12 @@
 
 # ruff: noqa: A002  # The arguments are the requests' fields, and are passed on through `locals()`.
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sized
 from typing import Any
 
-from msgspec import UNSET, Struct, UnsetType
+from msgspec import UNSET, Struct, UnsetType, structs
 
+from cortex.base import limits
 from cortex.base.system.blocking import make_blocking
 from cortex.client.call_hints import explain_wrong_calls
 from cortex.errors import Invalid
@@ -17,14 +18,18 @@ from cortex.memory.ops.facts.messages import AddedMessages
 from cortex.memory.ops.facts.read import FactHistory, FactView, ReadHistory, ShowFact
 from cortex.memory.ops.facts.threads import MessagePage, ThreadPage
 from cortex.memory.ops.facts.write import Clearable, RetractFact, StoreFact
-from cortex.memory.ops.users import chains, requests
-from cortex.memory.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
+from cortex.memory.ops.users import requests
 from cortex.memory.ops.users.operations import export_all
+from cortex.memory.ops.users.requests import UserCheckpoint, UserLedger, UserVerification
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.search.search import Boost, Hit, Mode
 from cortex.methods import Time, _drop_unset
 from cortex.ops.operation import Request
 from cortex.sessions.learning.model import UserLearnReport
+
+# A text below this share of the budget is recalled again, if there is more to show.
+_FULL_SHARE = 0.85
+_AIMED_SHARE = 0.96
 
 
 class PagedFacts(list[Fact]):
@@ -146,9 +151,7 @@ class UserMemory:
         briefing = await recall(max_tokens)
         if count_tokens is None:
             return briefing
-        from cortex.client.token_fitting import fit_briefing  # imported late to keep start-up fast
-
-        return await fit_briefing(briefing, recall, count_tokens)
+        return await _fit_briefing(briefing, recall, count_tokens)
 
     async def list_facts(
         self,
@@ -276,18 +279,18 @@ class UserMemory:
 
     async def checkpoint(self) -> UserCheckpoint:
         """Return the latest signed checkpoint of the user's chain, on PostgreSQL. Keep its `note` elsewhere."""
-        return await self._run_as_user(chains.GetUserCheckpoint, {})
+        return await self._run_as_user(requests.GetUserCheckpoint, {})
 
     async def verify(self, checkpoint: str | None = None) -> UserVerification:
         """Verify the user's chain and every stored text, on PostgreSQL. Check the result's `ok`.
 
         With the `note` of an earlier checkpoint, this also detects a rollback.
         """
-        return await self._run_as_user(chains.VerifyUser, locals())
+        return await self._run_as_user(requests.VerifyUser, locals())
 
     async def export_ledger(self) -> UserLedger:
         """Return the user's chain, on PostgreSQL. Save its `to_dict()` as a JSON file for the offline verifier."""
-        return await self._run_as_user(chains.ExportUserLedger, {})
+        return await self._run_as_user(requests.ExportUserLedger, {})
 
 
 @explain_wrong_calls
@@ -318,3 +321,31 @@ class SyncUserMemory:
     checkpoint = make_blocking(UserMemory.checkpoint)
     verify = make_blocking(UserMemory.verify)
     export_ledger = make_blocking(UserMemory.export_ledger)
+
+
+# A recall that fits the caller's own token counter. A server cannot run that function, so the budget is scaled.
+
+
+async def _fit_briefing(
+    briefing: Briefing, recall: Callable[[int], Awaitable[Briefing]], count_tokens: Callable[[str], int]
+) -> Briefing:
+    """Recall with other budgets until the text has at most `briefing.max_tokens` by `count_tokens`."""
+    budget = briefing.max_tokens
+    tokens = count_tokens(briefing.text)
+    if isinstance(tokens, Sized):  # a tokenizer's `encode` was passed
+        raise Invalid(f"`count_tokens` must return a number, not a {type(tokens).__name__}", "return its `len`")
+    has_more = briefing.omitted or any(fact.abridged for fact in briefing.facts)
+    if has_more and 0 < tokens < _FULL_SHARE * budget:
+        briefing = await recall(_scale_budget(briefing, budget / tokens))
+        tokens = count_tokens(briefing.text)
+    while tokens > budget:  # each round asks for fewer tokens than the last
+        if briefing.max_tokens == limits.RECALL_TOKENS_MIN:
+            raise Invalid(f"the shortest recall has {tokens} tokens by `count_tokens`", "raise `max_tokens`")
+        briefing = await recall(_scale_budget(briefing, budget / tokens))
+        tokens = count_tokens(briefing.text)
+    return structs.replace(briefing, tokens=tokens, max_tokens=budget)
+
+
+def _scale_budget(briefing: Briefing, factor: float) -> int:
+    scaled = int(briefing.tokens * factor * _AIMED_SHARE)
+    return max(limits.RECALL_TOKENS_MIN, min(limits.RECALL_TOKENS_MAX, scaled))

@@ -21,9 +21,9 @@ def register(group: str) -> None:
             place = "cortex.code.cli.merge_file:merge_files"
             CODE_EXTRAS.fill([ExtraCommand("merge-file", place, runs_on="machine", names_target=False, error_code=255)])
         case "keeping the worker":
-            from cortex.code.worker import files, keeper
+            from cortex.code.worker import files, launch
 
-            parts.KEEP_WORKER.fill(lambda folder: keeper.keep_worker(files.WorkerFiles(folder)))
+            parts.KEEP_WORKER.fill(lambda folder: launch.keep_worker(files.WorkerFiles(folder)))
         case "stopping the worker":
             from cortex.code.worker.launch import stop_workers
 

@@ -8,13 +8,14 @@ import time
 import urllib.parse
 import weakref
 from collections.abc import Callable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import apsw
 
 from cortex.base import limits, rule_scopes
-from cortex.base.system import forks, mounts
+from cortex.base.system import folder_identity, forks
 from cortex.base.system.files import stat_or_none
 from cortex.db import mount_lock
 from cortex.db.idle_file import open_if_idle
@@ -47,6 +48,8 @@ PRAGMA temp_store = MEMORY;
 PRAGMA trusted_schema = OFF;
 PRAGMA cell_size_check = ON;
 """
+
+_ROWS_IN_STATEMENT = 25
 
 
 class _TrackedConnection(apsw.Connection):
@@ -216,7 +219,7 @@ def _database_exists(path: Path) -> bool:
         )
     if status.st_nlink > 1:
         # A shared folder may still count the temporary link through which the file was just created.
-        mounts.refresh_status(str(path))
+        folder_identity.refresh_status(str(path))
         status = stat_or_none(path) or status
     if status.st_nlink > 1:
         # Each hard link would get its own write-ahead log. Two logs would corrupt the database.
@@ -293,3 +296,13 @@ def query_integer(tx: Tx, sql: str, bindings: Bindings = ()) -> int:
     result = query_value(tx, sql, bindings)
     assert isinstance(result, int), f"{sql} gave {result!r}"
     return result
+
+
+def insert_rows(tx: Tx, insert: str, rows: Sequence[tuple[Any, ...]]) -> None:
+    """Insert rows like `executemany`. The `insert` statement must end with the VALUES clause for one row."""
+    batched_count = len(rows) - len(rows) % _ROWS_IN_STATEMENT
+    if batched_count:
+        multi_row_insert = insert + f",{insert.rpartition('VALUES')[2]}" * (_ROWS_IN_STATEMENT - 1)
+        for start in range(0, batched_count, _ROWS_IN_STATEMENT):
+            tx.execute(multi_row_insert, tuple(chain.from_iterable(rows[start : start + _ROWS_IN_STATEMENT])))
+    tx.executemany(insert, rows[batched_count:])

@@ -263,10 +263,10 @@ class Database:
 
     def wait_for_readers(self, seconds: float = 0) -> bool:
         """Return False if a long reader keeps the log from being emptied. Call this off the event loop."""
-        from cortex.db import log_readers  # only an erasure needs it
+        from cortex.db import restore_journal  # only an erasure needs it
 
         with self._open_temporary_connection() as connection, suppress(apsw.FullError, apsw.IOError):
-            return log_readers.wait_for_readers(connection, max(seconds, SCRUB_WAIT_MS / 1_000))
+            return restore_journal.wait_for_readers(connection, max(seconds, SCRUB_WAIT_MS / 1_000))
         return False
 
     def empty_log(self) -> bool:

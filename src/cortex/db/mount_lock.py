@@ -13,8 +13,8 @@ from contextlib import ExitStack, suppress
 from functools import lru_cache
 from pathlib import Path
 
-from cortex.base.short_hashes import compute_sha256
-from cortex.base.system import forks, mounts
+from cortex.base.ids import compute_sha256
+from cortex.base.system import folder_identity, forks
 from cortex.base.system.files import BINARY, stat_or_none
 from cortex.db.mount_record import (
     DISK,
@@ -200,7 +200,7 @@ def _create(database: str, side: MountSide, status: os.stat_result) -> MountLock
         if side.system != DISK:
             refuse_suspended(handle, database)
             for suffix in ("", "-wal", "-shm"):
-                mounts.refresh_status(database + suffix)
+                folder_identity.refresh_status(database + suffix)
         _share(handle)
         try:
             owner = write_owner(handle, " ".join(side))
@@ -254,13 +254,13 @@ def _is_silent(database: str, before: LockRecord) -> bool:
 
 
 def _identify_side(database: str, device: int) -> MountSide:
-    is_local = _find_mount(database, device).file_system in mounts.LOCAL_FILE_SYSTEMS
+    is_local = _find_mount(database, device).file_system in folder_identity.LOCAL_FILE_SYSTEMS
     return MountSide(DISK if is_local else _identify_system(), str(device))
 
 
 @lru_cache(_PATHS_CACHED_MAX)
-def _find_mount(database: str, _device: int) -> mounts.Mount:
-    return mounts.find_mount(Path(database).resolve())
+def _find_mount(database: str, _device: int) -> folder_identity.Mount:
+    return folder_identity.find_mount(Path(database).resolve())
 
 
 def _identify_system() -> str:
@@ -269,7 +269,7 @@ def _identify_system() -> str:
         try:
             return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
         except OSError:
-            return mounts.UNKNOWN
+            return folder_identity.UNKNOWN
     from cortex.base.system.machine_id import read_machine_id  # not needed on Linux
 
     return compute_sha256(f"mount lock {read_machine_id()}".encode()).hex()[:32]

@@ -6,7 +6,7 @@ import sys
 from contextlib import suppress
 from typing import NamedTuple
 
-from cortex.base.system import file_lock, machine, mounts
+from cortex.base.system import file_lock, folder_identity, machine
 from cortex.base.system.files import BINARY
 from cortex.errors import Unavailable
 
@@ -30,7 +30,7 @@ class MountSide(NamedTuple):
     def shares_locks(self, other: MountSide) -> bool:
         if self.system == other.system == DISK:
             return True
-        is_same_system = self.system == other.system or mounts.UNKNOWN in (self.system, other.system)
+        is_same_system = self.system == other.system or folder_identity.UNKNOWN in (self.system, other.system)
         return is_same_system and self.device == other.device
 
 

@@ -11,7 +11,7 @@ import time
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
-from cortex.base.system import file_lock, files, mounts
+from cortex.base.system import file_lock, files, folder_identity
 from cortex.db import mount_record
 from cortex.db.mount_record import LockRecord, MountSide
 from cortex.errors import Unavailable
@@ -77,7 +77,7 @@ def _replace_with_copies(database: str, owner: bytes) -> None:
 def _read_stamps(paths: list[Path]) -> list[tuple[int, int]]:
     stamps = []
     for path in paths:
-        mounts.refresh_status(str(path))
+        folder_identity.refresh_status(str(path))
         status = path.stat()
         stamps.append((status.st_size, status.st_mtime_ns))
     return stamps

@@ -9,6 +9,7 @@ import json
 import os
 import shutil
 import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -19,9 +20,8 @@ from msgspec import Struct
 
 from cortex.base import limits
 from cortex.base.system import file_lock, files, private_files
-from cortex.db import backup
-from cortex.db.connect import connect, enable_wal, refuse_taken_over, set_lock_wait
-from cortex.db.log_readers import wait_for_readers
+from cortex.db import backup, litestream
+from cortex.db.connect import Tx, connect, enable_wal, refuse_taken_over, set_lock_wait
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError, Unavailable
 
@@ -30,6 +30,10 @@ FINISH_WAIT_SECONDS = 60
 _CHECKPOINT_WAIT_MS = 1_000
 # With a small cache, copied pages reach the write-ahead log at once, so a full disk is noticed before the commit.
 _CACHE_KIB = 40
+
+# Litestream's reader never leaves. This short wait is for other readers, in case Litestream is not running.
+REPLICATED_WAIT_SECONDS = 0.1
+_POLL_SECONDS = 0.005
 
 
 class FileStep(Struct, frozen=True):
@@ -260,3 +264,33 @@ def _copy_file(source: Path, target: Path) -> None:
 def _remove_durably(path: Path) -> None:
     files.remove_file(path)
     files.sync_folder(path.parent)
+
+
+def wait_for_readers(connection: Tx, seconds: float) -> bool:
+    """Copy all earlier commits from the log to the file. Return False if a reader still prevents that after `seconds`.
+
+    Call this before a forced checkpoint, which blocks all writers while it waits. That could also empty the log in the
+    moment in which Litestream renews its snapshot, and the replica would then miss commits.
+    """
+    if not litestream.is_replicated(connection):
+        return _copy_log(connection, seconds)
+    if not _copy_log(connection, REPLICATED_WAIT_SECONDS):
+        return False
+    # This may be that moment. If so, Litestream now commits a row, and its new snapshot is in the way again.
+    time.sleep(REPLICATED_WAIT_SECONDS)
+    return _copy_log(connection, REPLICATED_WAIT_SECONDS)
+
+
+def _copy_log(connection: Tx, seconds: float) -> bool:
+    deadline = time.monotonic() + seconds
+    wanted = None
+    while True:
+        with suppress(apsw.BusyError):  # another checkpoint is running
+            frames, copied = connection.wal_checkpoint("main", apsw.SQLITE_CHECKPOINT_PASSIVE)
+            if wanted is None:
+                wanted = frames
+            if copied >= wanted or frames < wanted:  # a log restarts only after all of it was copied
+                return True
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(_POLL_SECONDS)

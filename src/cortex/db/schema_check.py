@@ -1,12 +1,14 @@
 """A check that a database's tables, indexes, views and triggers match those that the migrations create."""
 
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from contextlib import closing
 from functools import cache
 from typing import Any
 
 import apsw
 
+from cortex.base import limits
 from cortex.db import litestream
 from cortex.db.backup import PACKED_PRIVATE_FILE, PACKED_STATE_FILES, PACKED_WORK_FILES
 from cortex.db.connect import Tx
@@ -24,6 +26,12 @@ _OPTIONAL = {
     ("table", "sqlite_stat1", "sqlite_stat1", "CREATE TABLE sqlite_stat1(tbl,idx,stat)"),
     ("table", "sqlite_stat4", "sqlite_stat4", "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)"),
 }
+
+# Page 1 is the root page of sqlite_schema, which does not list itself. No other object may use that page.
+_SHARED = """
+SELECT group_concat(name, ', ') FROM sqlite_schema WHERE rootpage > 0 GROUP BY rootpage
+HAVING count(*) > 1 OR rootpage = 1 ORDER BY rootpage LIMIT ?
+"""
 
 
 def find_differences(tx: Tx, migrations: tuple[Migration, ...]) -> list[str]:
@@ -45,3 +53,17 @@ def _build_expected_schema(migrations: tuple[Migration, ...]) -> tuple[tuple[Any
     with closing(apsw.Connection(":memory:")) as fresh:
         apply(fresh, migrations)
         return tuple(fresh.execute(_OBJECTS))
+
+
+def find_damage(tx: Tx, tables: Iterable[str]) -> Iterator[str]:
+    """Describe any damage to these tables and their indexes, and any objects that share a root page.
+
+    SQLite looks up each row in each index and counts the entries. This finds missing, extra and wrong entries.
+    """
+    for (names,) in tx.execute(_SHARED, (limits.FINDINGS_PER_CODE_MAX,)):
+        yield f"{names}: several objects share the same root page"
+    for table in ("sqlite_schema", *tables):
+        # SQLite reports at most 100 problems per table.
+        for (message,) in tx.execute(f"PRAGMA integrity_check({table})"):
+            if message != "ok":
+                yield f"table {table}: {message}"

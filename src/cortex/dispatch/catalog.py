@@ -24,7 +24,6 @@ CODE_OPERATIONS = PartSlot[tuple[Operation, ...]]("operations")
 _DECLARED_IN = {
     "cortex.documents.imports.import_request": "cortex.documents.imports.import_files",
     "cortex.memory.ops.erasure.requests": "cortex.memory.ops.erasure.operations",
-    "cortex.memory.ops.users.chains": "cortex.memory.ops.users.operations",
     "cortex.memory.ops.users.requests": "cortex.memory.ops.users.operations",
 }
 _outputs: dict[type[Struct], Output] = {}

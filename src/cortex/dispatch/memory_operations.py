@@ -31,7 +31,7 @@ from cortex.memory.ops.users.listing import list_users
 from cortex.ops.operation import Operation
 from cortex.sessions.learning import operations as learning
 from cortex.sessions.ops.activity import operations as activity
-from cortex.sync.ops.cluster import check, conflicts, membership, rejoin, status
+from cortex.sync.ops.cluster import conflicts, membership, peer_probes, status
 from cortex.sync.ops.hub import hub
 from cortex.sync.ops.subscriptions import operations as subscriptions
 from cortex.trust.ops.admission import project_policy
@@ -136,7 +136,7 @@ OPERATIONS: tuple[Operation, ...] = (
     status.list_nodes,
     conflicts.list_conflicts,
     conflicts.settle_conflict,
-    check.check_cluster,
-    rejoin.rejoin_cluster,
+    peer_probes.check_cluster,
+    peer_probes.rejoin_cluster,
     *hub.OPERATIONS,
 )

@@ -68,7 +68,7 @@ def load_route(name: RouteName) -> Callable[..., Awaitable[Struct]]:  # noqa: C9
         case "show":
             from cortex.memory.ops.private.showing import show as route
         case "retract_many":
-            from cortex.memory.ops.private.retracting import retract_many as route
+            from cortex.memory.ops.private.routes import retract_many as route
         case "facts":
             from cortex.memory.ops.private.listing import list_facts as route
         case "projects":

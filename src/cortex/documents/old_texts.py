@@ -11,7 +11,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.documents.stored import entry_marks, file_parts, team
+from cortex.documents.stored import file_parts, team
 from cortex.errors import CortexError
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.facts import lookup
@@ -78,7 +78,7 @@ def _find_entry(tx: Tx, ctx: Context, fact_id: str) -> FileEntry | None:
         as_read = next(one for one in history if _get_origin(one).get("checksum") == origin.get("checksum"))
         return None if origin.get("deleted") else FileEntry("note", str(origin.get("file")), as_read)
     is_from_export = not (file_parts.list_files(first.meta) or "#" in (first.source or ""))
-    is_gone = entry_marks.is_marked(tx, ENTRY_GONE, fact_id) or query_value(tx, _HAS_LAPSED, (fact_id,))
+    is_gone = file_parts.is_marked(tx, ENTRY_GONE, fact_id) or query_value(tx, _HAS_LAPSED, (fact_id,))
     return None if not document or is_from_export or is_gone else FileEntry("document", str(document), first)
 
 
@@ -121,11 +121,11 @@ def _find_place(ctx: Context, entry: FileEntry) -> str | None:
     if ctx.caller.folder is None or not ctx.caller.grant.is_owner:
         return ""
     # Few changes are to facts from files.
-    from cortex.documents.formats import document_names, entry_places
+    from cortex.documents.formats import document_names
     from cortex.settings.document_naming import build_naming_context
 
     here = build_naming_context(ctx.caller.folder, entry.fact.project, shared=not entry.file.startswith(("~/", "/")))
     path = Path(entry.file) if entry.kind == "note" else document_names.find_path(entry.file, here)
     if path is None or not path.is_file():
         return ""
-    return entry_places.find_place(path, entry.fact.content, entry.fact.key, is_document=entry.kind == "document")
+    return document_names.find_place(path, entry.fact.content, entry.fact.key, is_document=entry.kind == "document")

@@ -9,8 +9,7 @@ from cortex.hooks.events import Event
 from cortex.hooks.recall_from_file import HookFiles
 from cortex.hooks.sessions import Received, Session
 from cortex.memory.model import Fact
-from cortex.memory.prompts.correction_notice import format_notice
-from cortex.memory.prompts.corrections import CheckedFacts, check_received
+from cortex.memory.prompts.corrections import CheckedFacts, check_received, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.settings import Settings, holds_projects

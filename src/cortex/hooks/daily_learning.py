@@ -11,7 +11,7 @@ from typing import NamedTuple, cast
 
 from cortex import settings
 from cortex.base import times, token_count
-from cortex.base.providers.causes import ProviderError
+from cortex.base.providers.retries import ProviderError
 from cortex.base.system import file_lock
 from cortex.base.system.child_process import start_process
 from cortex.base.system.folder_identity import identify_folder

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.hooks.events import Event, get_first_text
-from cortex.sessions.transcripts.tool_calls import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
+from cortex.sessions.transcripts.model import PATCHED_FILE, PATH_ARGUMENTS, WRITING_TOOL
 
 _SHELL_TOOL = re.compile("bash|shell|terminal|exec", re.IGNORECASE)
 _SHELL_WORD = re.compile(r"""'([^']*)'|"([^"]*)"|([^\s;&|()='"]+)""")

@@ -390,7 +390,7 @@ def _deliver_corrections(
     config: Settings, event: Event, project: str, received: dict[str, sessions.Received], changes: list[Correction]
 ) -> list[str]:
     from cortex.hooks import corrections
-    from cortex.memory.prompts.correction_notice import NEW_TEXT_CHARS_MAX  # the start hook needs neither
+    from cortex.memory.prompts.corrections import NEW_TEXT_CHARS_MAX  # the start hook needs neither
 
     if not changes:
         return []

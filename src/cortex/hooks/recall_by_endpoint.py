@@ -4,14 +4,13 @@ import math
 import time
 
 from cortex.base import limits, outgoing
-from cortex.base.providers.causes import ProviderError
-from cortex.base.providers.retries import NO_RETRIES
+from cortex.base.providers.retries import NO_RETRIES, ProviderError
 from cortex.base.system.invocation import require_own_process
 from cortex.errors import CortexError, Unavailable
 from cortex.hooks import events, hanging_servers
 from cortex.hooks.recall_from_file import HookFiles
 from cortex.memory.embed import choose
-from cortex.memory.embed.batches import BatchEmbedder
+from cortex.memory.embed.embedder import BatchEmbedder
 from cortex.memory.embed.http import EndpointEmbedder
 from cortex.memory.index import small_search
 from cortex.memory.prompts import meaning_match, terms

@@ -16,8 +16,8 @@ from cortex.errors import CortexError, Unavailable
 from cortex.hooks import error_log, events, hanging_servers, server_history
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.ops.client import responses
-from cortex.server.headers import HEADS, HOOK
 from cortex.server.node_file import NodeAddress
+from cortex.server.request_info import HEADS, HOOK
 from cortex.sessions.activity.events import name_hook_session
 from cortex.settings import Settings, holds_projects
 

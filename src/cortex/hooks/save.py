@@ -45,7 +45,7 @@ from cortex.memory.model import Fact
 from cortex.memory.ops.facts.pin import PinFact
 from cortex.memory.ops.facts.read import ListFacts, ShowFact
 from cortex.memory.ops.facts.write import ForgetFact, RetractFact, ReviseFact, StoreFact
-from cortex.memory.ops.search.catch_up import catch_up
+from cortex.memory.ops.search.embed import catch_up
 from cortex.memory.projects import private_record
 from cortex.ops.operation import Instant
 from cortex.sessions import keeping, session_log, session_summary, unfinished, withdrawn
@@ -56,9 +56,8 @@ from cortex.sessions.opening import OpenedSession, ReportedTurn, open_session
 from cortex.sessions.ops.episodes.messages import DrawPatterns
 from cortex.sessions.ops.kept_turns import embed_turns
 from cortex.sessions.screen import TextScreen
-from cortex.sessions.session_episode import describe_episode, uses_code_memory
 from cortex.sessions.session_log import SessionLog
-from cortex.sessions.session_summary import SessionSummary
+from cortex.sessions.session_summary import SessionSummary, describe_episode, uses_code_memory
 from cortex.sessions.transcripts.files import UNRECOGNIZED, locate_transcript
 from cortex.sessions.transcripts.model import ParsedSession
 from cortex.settings import Settings, off_switch

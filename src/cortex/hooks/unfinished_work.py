@@ -36,16 +36,19 @@ def hand_over(event: Event, config: Settings) -> list[str]:
         prompt = private_text.strip_wrappers(terms.shorten_prompt(private_text.split_private(prompt)[0]))
     if not (config.recall_prompt_tokens and tasks.find_continuation(prompt)):
         return []
-    from cortex.sessions import continuing, handover  # they read transcripts
+    from cortex.sessions import (
+        handover,
+        unfinished,  # they read transcripts
+    )
 
     project = locate_project(config, event.folder).name
     states = _list_others(event, config, project)
-    chosen = continuing.choose_session(prompt, states)
+    chosen = unfinished.choose_session(prompt, states)
     budget = min(config.recall_tokens, handover.HANDOVER_TOKENS)
     if chosen is None or budget < handover.HANDOVER_TOKENS_MIN:
         return []
     text = handover.write_handover(config, chosen, states, budget)
-    continuing.record_takeover(config.home, event.session, chosen)
+    unfinished.record_takeover(config.home, event.session, chosen)
     activity.record_reply(config, event, project, "prompt", text)
     return [text]
 

@@ -6,8 +6,7 @@ from typing import Any
 
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import CortexError, Sensitive
-from cortex.integrations.frameworks.connection import AdapterConnection
-from cortex.integrations.frameworks.extras import require_extra
+from cortex.integrations.frameworks.connection import AdapterConnection, require_extra
 from cortex.integrations.frameworks.memory_files import MemoryFiles
 from cortex.memory.items import names
 

@@ -1,6 +1,7 @@
 """The locations of a client's configuration files on this machine."""
 
 import os
+import shutil
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -9,7 +10,7 @@ from typing import Literal, NamedTuple
 from cortex.base.system import client_folders
 from cortex.base.system.invocation import get_current_folder
 from cortex.errors import Unavailable
-from cortex.integrations.clients import Files
+from cortex.integrations.clients import HOSTS, ClientProgram, Files
 from cortex.settings import project_detection
 
 type Scope = Literal["user", "project"]
@@ -61,3 +62,23 @@ def list_files(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
 def _find_replacement(files: Files, scope: Scope, machine: MachinePaths) -> list[Path]:
     path = Path(machine.environ.get(files.variable, "") if files.variable and scope == "user" else "")
     return [path] if path.is_absolute() else []
+
+
+def find_clients(machine: MachinePaths) -> list[ClientProgram]:
+    """Return the clients that are on the PATH or have a configuration, without starting any."""
+    return [client for client in HOSTS if _is_present(client, machine)]
+
+
+def _is_present(client: ClientProgram, machine: MachinePaths) -> bool:
+    traces = Files(client.traces, variable=client.servers.files.variable)
+    if any(_is_trace(path, client.foreign) for path in list_files(traces, "user", machine)):
+        return True
+    return any(shutil.which(command, path=machine.environ.get("PATH", "")) for command in client.commands)
+
+
+def _is_trace(path: Path, foreign: tuple[str, ...]) -> bool:
+    try:
+        content = [*path.iterdir()] if foreign else []
+    except OSError:
+        content = []
+    return any(not any(map(each.match, foreign)) for each in content) if content else os.access(path, os.F_OK)

@@ -15,9 +15,9 @@ from cortex.integrations import (
     config_paths,
     file_backup,
     hooks_entry,
+    installation,
     mcp_entry,
     reversible_edit,
-    shared_files,
     tool_access,
     tool_permissions,
 )
@@ -170,7 +170,7 @@ def _list_candidates(home: Path, machine: MachinePaths) -> list[InstalledEntry]:
                 path
                 for path in config_paths.list_files(host.servers.files, scope, machine)
                 if not mcp_entry.is_shared_file(path)
-                or host.name in (shared_files.list_users(home, path, machine) or [host.name])
+                or host.name in (installation.list_users(home, path, machine) or [host.name])
             ]
             hooks = [] if host.hooks is None else config_paths.list_files(host.hooks.files, scope, machine)
             for path in server_paths:

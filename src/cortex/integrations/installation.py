@@ -1,39 +1,60 @@
 """The file edits that install Cortex in a client, or remove it."""
 
-from collections.abc import Callable, Collection, Iterator
+import json
+import re
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 from typing import Literal, NamedTuple, Protocol
 
 from msgspec import structs
 
 from cortex.base.system import client_folders
-from cortex.errors import CortexError, Forbidden, Invalid
+from cortex.errors import CortexError, Forbidden, Invalid, Unavailable
 from cortex.integrations import (
     clients,
     file_backup,
     hooks_entry,
-    learn_skill,
+    json_edit,
     mcp_entry,
     reversible_edit,
     rules_text,
-    shared_files,
     tool_access,
     tool_permissions,
-    worktree_setup,
 )
-from cortex.integrations.clients import ClientProgram, Files
+from cortex.integrations.clients import HOSTS, ClientProgram, Files
 from cortex.integrations.config_paths import MachinePaths, Scope, choose_files_to_write, list_files
 from cortex.integrations.hook_options import CODE, FOLLOW_MEMORY, KEEP_CONVERSATIONS, NO_KEEP
 from cortex.integrations.json_edit import get_elements, get_members
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileEdit
 from cortex.integrations.tool_permissions import Grant
+from cortex.mcp.learn_text import DESCRIPTION, compose_learn_text
 from cortex.parts import PartSlot
 from cortex.settings import project_detection
+from cortex.settings.project_detection import resolve_path
 
 type _Action = Literal["put", "keep", "withdraw"]
+
+NAME = "cortex-learn"
+# Codex reads its invocation policy from this file in the skill's folder, and not from the front matter.
+CODEX_POLICY_FILE = "agents/openai.yaml"
+CODEX_POLICY = "policy:\n  allow_implicit_invocation: false\n"
+
+# These clients copy the git-ignored files listed in `.worktreeinclude`. They share one section of that file.
+COPYING_HOSTS = ("claude-code", "codex")
+
+_BEGIN = "# cortex: begin"
+_END = "# cortex: end"
+_SECTION = re.compile(rf"^{_BEGIN}\r?\n(?:/.*\n)*{_END}\r?\n?", re.MULTILINE)
+
+_CURSOR_UNIX = "setup-worktree-unix"
+_CURSOR_ANY = "setup-worktree"
+_CURSOR_COPY = (
+    'mkdir -p .cursor; cp "$ROOT_WORKTREE_PATH/.cursor/mcp.json" "$ROOT_WORKTREE_PATH/.cursor/hooks.json" .cursor/'
+    " || true"
+)
 
 
 class MergeDriver(Protocol):
@@ -134,7 +155,7 @@ def read_installed_state(host: ClientProgram, scope: Scope, machine: MachinePath
     is_foreign = not any(_is_trusted(path, scope, home) for path in list_files(host.servers.files, scope, machine))
     if host.hooks is None or (host.hooks.is_script and not commands):  # earlier versions wrote no plugin
         has_rules = any(
-            rules_text.has_section(text) and host.name in (shared_files.list_users(home, path, machine) or [host.name])
+            rules_text.has_section(text) and host.name in (list_users(home, path, machine) or [host.name])
             for path, text in _read_trusted_files(structs.replace(host, marked=True), host.rules, scope, machine, home)
         )
         return InstalledState(
@@ -204,7 +225,7 @@ def list_uninstall_edits(
             )
             edits += [edit for edit in project_edits if project_detection.resolve_path(edit.path) in changed_files]
         return edits
-    sharing = worktree_setup.COPYING_HOSTS if host.name in worktree_setup.COPYING_HOSTS else ()
+    sharing = COPYING_HOSTS if host.name in COPYING_HOSTS else ()
     is_shared = any(
         read_installed_state(clients.BY_NAME[name], scope, machine, home).code for name in sharing if name in staying
     )
@@ -286,9 +307,9 @@ def _list_parts(
         ("skill", rules_text.build_skill_edit(path, code=launch.code)) for path in find(host.skills, scope, machine)
     ]
     for path in find(host.learn_skill, scope, machine):
-        parts += [("learn", edit) for edit in learn_skill.list_edits(host.name, path, launch)]
+        parts += [("learn", edit) for edit in list_edits(host.name, path, launch)]
     if scope == "project":
-        parts += [("worktrees", edit) for edit in worktree_setup.list_edits(host, machine.project)]
+        parts += [("worktrees", edit) for edit in _list_worktree_edits(host, machine.project)]
     return parts
 
 
@@ -310,3 +331,110 @@ def _combine_edits(parts: list[tuple[FileEdit, _Action]], *, has_hooks: bool = F
     records = (edit.granted for edit, _ in parts if edit.granted is not None)
     granted = next((structs.replace(record, has_hooks=has_hooks) for record in records), None)
     return first._replace(put=put, take=take, withdraw=withdraw if unwanted else None, granted=granted)
+
+
+# The skill that runs `cortex learn` in a conversation. Only the user can invoke it, since it passes on sessions.
+
+
+def format_front_matter(name: str) -> str:
+    return f"---\nname: {name}\ndescription: {DESCRIPTION}\ndisable-model-invocation: true\n---\n\n"
+
+
+def list_edits(client: str, path: Path, launch: LaunchCommand) -> list[FileEdit]:
+    text = compose_learn_text(client, launch.words, launch.given)
+    if path.suffix == ".toml":
+        lines = [json.dumps(line, ensure_ascii=False)[1:-1] for line in text.splitlines()]
+        content = "\n".join([f'description = "{DESCRIPTION}"', 'prompt = """', *lines, '"""\n'])
+        return [rules_text.build_own_file_edit(path, content, comment="# ")]
+    skill = rules_text.build_own_file_edit(path, text, head=format_front_matter(NAME))
+    if client != "codex":
+        return [skill]
+    # The policy comes first, so that an interrupted install leaves no skill without it.
+    return [rules_text.build_own_file_edit(path.parent / CODEX_POLICY_FILE, CODEX_POLICY, comment="# "), skill]
+
+
+# Setup that copies a project installation into worktrees created by clients. Those get only committed files. A user-
+# wide installation needs none of this.
+
+
+def _list_worktree_edits(host: ClientProgram, project: Path) -> list[FileEdit]:
+    if not (project / ".git").is_dir():
+        return []
+    if host.name in COPYING_HOSTS:
+        return [
+            _build_file_list_edit(project / ".worktreeinclude"),
+            _build_file_list_edit(project / ".git" / "info" / "exclude"),
+        ]
+    return [_add_cursor_setup(project / ".cursor" / "worktrees.json")] if host.name == "cursor" else []
+
+
+def _build_file_list_edit(path: Path) -> FileEdit:
+    names: list[str] = []
+    for host in map(clients.BY_NAME.__getitem__, COPYING_HOSTS):
+        names += [*host.servers.files.project, *(host.hooks.files.project if host.hooks else ())]
+
+    def put(text: str) -> str:
+        if _SECTION.search(text):
+            return text
+        gap = [""] if text and not text.endswith("\n") else []
+        return text + json_edit.detect_line_end(text).join([*gap, _BEGIN, *(f"/{name}" for name in names), _END, ""])
+
+    def take(text: str, _before: str) -> str:
+        return _SECTION.sub("", text)
+
+    return FileEdit(path, put, take, lambda text: take(text, "").strip())
+
+
+def _add_cursor_setup(path: Path) -> FileEdit:
+    """Add a setup command for new worktrees. A project that uses a setup script instead is left unchanged."""
+
+    def put(text: str) -> str:
+        setup = get_members(json_edit.parse(text))
+        # The Unix key would override the general key, so do not add it if the general key exists.
+        key = _CURSOR_ANY if _CURSOR_ANY in setup and _CURSOR_UNIX not in setup else _CURSOR_UNIX
+        commands = setup.get(key, [])
+        if not isinstance(commands, list) or _CURSOR_COPY in commands:
+            return text
+        return json_edit.set_value(text, (key, len(commands)), _CURSOR_COPY)
+
+    def take(text: str, before: str) -> str:
+        for key in (_CURSOR_UNIX, _CURSOR_ANY):
+            commands = get_elements(get_members(json_edit.parse(text)).get(key))
+            if _CURSOR_COPY in commands:
+                text = json_edit.remove_value(text, (key, commands.index(_CURSOR_COPY)))
+                text = json_edit.remove_empty(text, before, (key,))
+        return text
+
+    return FileEdit(path, put, take, partial(json_edit.parse, form="commas"))
+
+
+# Tracking of the clients that use a file, such as AGENTS.md. Cortex's part stays until the last of them is gone.
+
+
+def list_users(home: Path, path: Path, machine: MachinePaths) -> list[str]:
+    """Return the clients for which Cortex changed a file, in the order of HOSTS."""
+    backup = file_backup.load(home, resolve_path(path))
+    if backup is None:
+        return []
+    if backup.clients:
+        return [host.name for host in HOSTS if host.name in backup.clients]
+    # A record without names is from a version in which each file had one client. Those clients come first in HOSTS.
+    return [host.name for host in HOSTS if _reads_file(host, path, machine)][:1]
+
+
+def set_users(home: Path, path: Path, names: Iterable[str]) -> None:
+    """Record the clients that use a file. Raises Unavailable if the record cannot be written."""
+    try:
+        file_backup.save_clients(home, resolve_path(path), tuple(sorted(set(names))))
+    except OSError as error:
+        raise Unavailable(f"cannot write to {home} ({error.strerror})", "check its permissions") from None
+
+
+def _reads_file(host: ClientProgram, path: Path, machine: MachinePaths) -> bool:
+    target = resolve_path(path)
+    for files in (host.servers.files, host.rules, host.skills):
+        if any(path.match(name) or target.match(name) for name in files.project):
+            return True
+        if target in map(resolve_path, list_files(files, "user", machine)):
+            return True
+    return False

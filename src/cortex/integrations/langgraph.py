@@ -3,10 +3,12 @@
 import asyncio
 import dataclasses
 import math
+import threading
 import warnings
+import weakref
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import Future
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, InvalidStateError
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from datetime import UTC, date, datetime, time, timedelta
 from enum import Enum
@@ -21,14 +23,24 @@ from cortex.base.request_base import Deadline, Instant
 from cortex.client import api
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound
-from cortex.integrations.frameworks import langgraph_index, secret_values
-from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, make_contention_error
-from cortex.integrations.frameworks.extras import require_extra
-from cortex.integrations.frameworks.ttl_sweeper import TtlSweeper
+from cortex.integrations.frameworks import secret_values
+from cortex.integrations.frameworks.connection import (
+    ATTEMPTS_MAX,
+    AdapterConnection,
+    logger,
+    make_contention_error,
+    require_extra,
+)
 from cortex.memory.facts.application_data import ITEM_TYPE, UNINDEXED_TYPE
 from cortex.memory.items import json_text, names
-from cortex.memory.items.item_format import ITEM_TYPES, ItemMeta, ItemOrder, ItemScope, decode_value
-from cortex.memory.items.value_filter import compile_value_filter
+from cortex.memory.items.item_format import (
+    ITEM_TYPES,
+    ItemMeta,
+    ItemOrder,
+    ItemScope,
+    compile_value_filter,
+    decode_value,
+)
 from cortex.memory.model import Fact
 from cortex.requests import ListFacts, ListItemNamespaces, NewFact, RetractFact, ReviseFact, SearchItems
 
@@ -102,7 +114,7 @@ class _ItemStore(BaseStore):
             )
         self._connection = AdapterConnection(memory, allow_secret=allow_secret, erase=erase)
         self._prefix = names.check_identifier("prefix", prefix)
-        self._indexed_paths = langgraph_index.read_indexed_paths(index or {})
+        self._indexed_paths = _read_indexed_paths(index or {})
         self._order = order
         self._last_put = datetime.min.replace(tzinfo=UTC)
         self.index_config = index
@@ -115,10 +127,10 @@ class _ItemStore(BaseStore):
     @classmethod
     @contextmanager
     def _open(cls, path: str | Path, index: Mapping[str, Any] | None, options: dict[str, Any]) -> Iterator[Self]:
-        paths = langgraph_index.read_indexed_paths(index or {})
+        paths = _read_indexed_paths(index or {})
         embedder = None
         if index and "embed" in index:
-            embedder = langgraph_index.IndexEmbedder(index)
+            embedder = IndexEmbedder(index)
         elif index and "dims" in index:
             raise Invalid("the index has `dims` but no `embed`", "pass both or neither")
         with api.open(path, embedder=embedder) as memory:
@@ -271,7 +283,7 @@ class _ItemStore(BaseStore):
 
     def _draft_fact(self, scope: ItemScope, op: PutOp, value: Mapping[str, Any]) -> tuple[NewFact, ItemMeta]:
         text = json_text.encode_text(dict(value), _convert_to_json)
-        parts = None if op.index is False else langgraph_index.split_value(text, op.index or self._indexed_paths)
+        parts = None if op.index is False else _split_value(text, op.index or self._indexed_paths)
         content, unindexed = parts or (text, None)
         put_at = times.to_stored(self._take_put_time())
         position = times.to_micros(put_at)
@@ -485,3 +497,106 @@ def _convert_to_json(value: object) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return dataclasses.asdict(value)
     raise TypeError(f"it contains a {type(value).__name__}")
+
+
+with require_extra("langgraph"):
+    from langgraph.store.base import ensure_embeddings, get_text_at_path
+
+# Fields that are not indexed go into `meta` if they take at most this much of it.
+UNINDEXED_BYTES_MAX = limits.META_BYTES_MAX // 4
+WHOLE_VALUE = ["$"]
+
+_OPTIONS = frozenset({"fields", "text_fields", "embed", "dims", "distance_type"})
+
+
+class IndexEmbedder:
+    """The `embed` of an index, as the embedder of a memory."""
+
+    def __init__(self, index: Mapping[str, Any]) -> None:
+        self._embeddings = ensure_embeddings(index["embed"])
+        # A search falls back to full text if its embedder fails, which would hide a mistake in the configuration.
+        dims = len(self._embeddings.embed_documents(["test"])[0])
+        if dims != index.get("dims", dims):
+            raise Invalid(f"`embed` returns {dims} dimensions, but `dims` is {index['dims']}", "correct `dims`")
+        if dims > limits.DIMENSION_MAX:
+            raise Invalid(f"`embed` returns {dims} dimensions", f"use a model with at most {limits.DIMENSION_MAX}")
+        self._padding = [0.0] * (limits.DIMENSION_MIN - dims)  # zeros change no cosine
+        self.name = f"langgraph/{_name_model(index['embed'])}/{dims}"
+
+    def embed(self, texts: Sequence[str], /) -> list[list[float]]:
+        return [[*vector, *self._padding] for vector in self._embeddings.embed_documents(list(texts))]
+
+
+def _name_model(embed: object) -> str:
+    """Return a name that is the same in every process. Cortex never compares vectors with different names."""
+    candidates = [embed, *(getattr(embed, name, None) for name in ("model", "model_name", "model_id", "__name__"))]
+    return next((name for name in candidates if isinstance(name, str)), type(embed).__name__)
+
+
+def _read_indexed_paths(index: Mapping[str, Any]) -> list[str]:
+    """Check an index's options and return its paths. `text_fields` is SqliteStore's name for `fields`."""
+    if unknown := sorted(index.keys() - _OPTIONS):
+        raise Invalid(f"unknown index option {unknown[0]!r}", "use `fields`, `embed` or `dims`")
+    if index.get("distance_type", "cosine") != "cosine":
+        raise Invalid(f"unsupported distance_type {index['distance_type']!r}", "use 'cosine'")
+    paths = index.get("fields") or index.get("text_fields") or WHOLE_VALUE
+    return [paths] if isinstance(paths, str) else list(paths)
+
+
+def _split_value(text: str, paths: list[str]) -> tuple[str, str | None] | None:
+    """Split a value's JSON into the text to search and the rest. Return None if it has nothing to search.
+
+    A path selects its whole top-level field.
+    """
+    if paths == WHOLE_VALUE:
+        return text, None
+    value = json_text.decode_object(text) or {}
+    indexed = {name: part for name, part in value.items() if any(get_text_at_path({name: part}, p) for p in paths)}
+    if not indexed:
+        return None
+    unindexed = json_text.encode_text(value | dict.fromkeys(indexed))
+    if len(indexed) == len(value) or len(unindexed.encode()) > UNINDEXED_BYTES_MAX:
+        return text, None
+    return json_text.encode_text(indexed), unindexed
+
+
+class TtlSweeper:
+    """Calls the method `sweep` until it returns False, its object is freed, or `finished` is cancelled."""
+
+    def __init__(self, sweep: Callable[[], bool], interval_minutes: float) -> None:
+        self._stopping = stopping = threading.Event()
+        self._sweep = weakref.WeakMethod(sweep, lambda _: stopping.set())
+        self._interval_seconds = min(interval_minutes * 60, threading.TIMEOUT_MAX)
+        self.finished: Future[None] = Future()
+        self.finished.add_done_callback(lambda _: stopping.set())
+        self._thread = threading.Thread(target=self._run, name="cortex-ttl-sweeper", daemon=True)
+        self._thread.start()
+
+    @property
+    def is_lost(self) -> bool:
+        """Whether the thread is gone although nobody stopped it. A forked process has none of its parent's threads."""
+        return not self._thread.is_alive() and not self._stopping.is_set()
+
+    @property
+    def is_running(self) -> bool:
+        return self._thread.is_alive() and not self._stopping.is_set()
+
+    def stop(self, timeout_seconds: float | None = None) -> bool:
+        """Stop sweeping. Return False if a sweep is still running after the timeout."""
+        self._stopping.set()
+        self._thread.join(timeout_seconds)
+        return not self._thread.is_alive()
+
+    def _run(self) -> None:
+        while not self._stopping.wait(self._interval_seconds) and self._sweep_once():
+            pass
+        with suppress(InvalidStateError):  # it was cancelled
+            self.finished.set_result(None)
+
+    def _sweep_once(self) -> bool:
+        sweep = self._sweep()
+        try:
+            return sweep is not None and sweep()
+        except Exception:  # noqa: BLE001  # no caller would see the error
+            logger.exception("cannot delete expired items; the next sweep will try again")
+            return True

@@ -13,8 +13,13 @@ from cortex.base.sensitive.secret_text import SessionSecrets
 from cortex.client.api import Cortex, SyncCortex
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.integrations.frameworks import secret_values
-from cortex.integrations.frameworks.connection import ATTEMPTS_MAX, AdapterConnection, logger, make_contention_error
-from cortex.integrations.frameworks.extras import require_extra
+from cortex.integrations.frameworks.connection import (
+    ATTEMPTS_MAX,
+    AdapterConnection,
+    logger,
+    make_contention_error,
+    require_extra,
+)
 from cortex.memory.items import json_text, names
 from cortex.memory.model import Fact
 from cortex.requests import ListFacts, NewFact, RetractFact

@@ -12,8 +12,7 @@ from typing import Any
 from msgspec import Struct, structs
 
 from cortex.base import limits, times
-from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, insert_rows
 from cortex.errors import Corrupt, Invalid, Unavailable
 from cortex.ledger import encoding, merkle
 from cortex.ledger.stored_log import LogLayout, StoredLog

@@ -1,6 +1,6 @@
 """The identifiers of marks (`memory/facts/marks.py`) in the ledger and in exports."""
 
-from cortex.base.short_hashes import compute_sha256
+from cortex.base.ids import compute_sha256
 
 ENTRY_KIND = "import"
 # The prefix of a mark's subject. It cannot collide with a real import id, a UUIDv7 that starts with a time.
@@ -40,9 +40,9 @@ RESTATED = f"{PREFIX}20"  #: A fact from a file was also stored by hand
 ENTRY_GONE = f"{PREFIX}21"  #: The fact has outlived its entry in the file
 FROM_COMMIT = f"{PREFIX}22"  #: The other entries of its batch were imported from a published commit
 FOLLOWED = f"{PREFIX}23"  #: A project follows a path, or has stopped. It holds only a hash of the path
-# The mark of `memory/facts/repeats.py`.
+# The mark of `memory/facts/lookup.py`.
 REPEATED = f"{PREFIX}24"  #: A fact was stated again. The value is the time, in microseconds since 1970
-# The marks of `sync/ops/hub/forgotten_imports.py`.
+# The marks of `sync/ops/hub/follow_ups.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
 # The marks of reviewed projects (`trust/admission/DESIGN.md`). Only a server writes them, and it sets their actor.

@@ -16,10 +16,10 @@ from cortex.base.quoting import abridge
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PartialRead
 from cortex.errors import CortexError, Forbidden, Internal
-from cortex.mcp import arguments, lists, roots, tools
+from cortex.mcp import arguments, lists, tools
 from cortex.mcp.arguments import MCP_ASKED_TOKENS_MIN
-from cortex.mcp.calling import Calling, ProtocolError, format_error
-from cortex.mcp.output import json_schema, redact, text, token_budget
+from cortex.mcp.calling import Calling, ProtocolError, RootsNeeded, ask_for_roots, format_error
+from cortex.mcp.output import json_schema, text, token_budget
 from cortex.mcp.session import ClientSession
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.ops.facts.write import StoredFacts, StoreFact, StoreFacts
@@ -79,9 +79,9 @@ async def call(session: ClientSession, offered: Mapping[str, Operation], calling
         result = await _answer(session, calling, operation, request, form, notices)
         return await session.add_corrections(calling, request, result)
     except CortexError as error:
-        return _build_error_result(redact.redact_error(error, session.settings))
-    except roots.RootsNeeded:
-        return roots.ask_for_roots()
+        return _build_error_result(token_budget.redact_error(error, session.settings))
+    except RootsNeeded:
+        return ask_for_roots()
     except Exception:  # log the details, and tell the client only that the call failed
         logger.exception("the tool %s failed", operation.tool_name)
         return _build_error_result(
@@ -166,7 +166,7 @@ async def _run(session: ClientSession, calling: Calling, request: Request[Any], 
             response = await store_privately(partial(session.run, calling, tree=form.tree), request, error)
         if form.recall_limit:
             response = limit_briefing(response, form.recall_limit, has_query=bool(getattr(request, "query", None)))
-        return redact.redact_response(reading.mark(request, response))
+        return token_budget.redact_response(reading.mark(request, response))
 
 
 async def _build_batch_result(

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from cortex.errors import CortexError
-from cortex.mcp.initialize import ClientInfo
+from cortex.mcp.initialize import STATELESS_VERSION, ClientInfo
 
 if TYPE_CHECKING:
     from mcp.server.context import ServerRequestContext
@@ -15,6 +15,10 @@ _INTERNAL_ERROR = -32603
 
 # Takes the progress, its total and a message.
 ReportProgress = Callable[[int, int | None, str], Awaitable[None]]
+
+_KEY = "roots"
+# Resource requests name their own project or fact. Other methods do not allow an `input_required` response.
+_METHODS = frozenset({"tools/call", "prompts/get"})
 
 
 @dataclass(slots=True)
@@ -56,3 +60,34 @@ def format_error(error: CortexError) -> str:
     if error.retry_after_ms is not None:
         hint += f" (retry in {error.retry_after_ms} ms)"
     return " ".join(f"{error.kind}: {error.message}{hint}".split())
+
+
+# Requests for a client's roots in protocol version 2026-07-28, where a server cannot send requests. The server responds
+# with `input_required`, and the client repeats the call with its roots. The roots apply to that call only, because this
+# version has no notification for changed roots.
+
+
+class RootsNeeded(Exception):
+    """The request cannot run until the client has sent its roots. Nothing has been done yet."""
+
+
+def ask_for_roots() -> dict[str, Any]:
+    return {"resultType": "input_required", "inputRequests": {_KEY: {"method": "roots/list"}}, "requestState": _KEY}
+
+
+def sends_roots_with_requests(calling: Calling) -> bool:
+    return calling.client.has_roots and calling.client.version >= STATELESS_VERSION
+
+
+def request_roots(calling: Calling) -> list[str] | None:
+    """Return the root URIs that came with a request, or None if it needs none. Raises RootsNeeded."""
+    if calling.method not in _METHODS:
+        return None
+    match calling.params:
+        case {"inputResponses": {"roots": {"roots": list(roots)}}}:
+            return [str(root["uri"]) for root in roots if isinstance(root, dict) and "uri" in root]
+        case {"requestState": "roots"}:
+            return []  # the client was asked, and sent none
+        case {"arguments": {"project": str(project)}} if project.strip():
+            return None
+    raise RootsNeeded

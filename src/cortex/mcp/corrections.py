@@ -21,7 +21,7 @@ from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.model import Fact
 from cortex.memory.ops.search.hook_request import SelectHookFacts
 from cortex.memory.ops.sources import open_sources
-from cortex.memory.prompts.correction_notice import NEW_TEXTS_MAX, format_notice
+from cortex.memory.prompts.corrections import NEW_TEXTS_MAX, format_notice
 from cortex.memory.prompts.hook_query import CORRECTIONS_MAX, Correction
 from cortex.memory.prompts.unchanged import UnchangedFacts, confirm_unchanged, renew_stamp
 from cortex.ops.context import Context

@@ -8,8 +8,7 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from cortex.app import App
-from cortex.mcp import roots
-from cortex.mcp.calling import Calling
+from cortex.mcp.calling import Calling, request_roots, sends_roots_with_requests
 from cortex.mcp.project_tracker import ProjectTracker
 from cortex.ops.context import Caller
 from cortex.settings import project_detection
@@ -59,8 +58,8 @@ class ProjectResolver:
 
     async def project(self, calling: Calling) -> str:
         """Return the project for a request that names none. Raises RootsNeeded."""
-        if self._is_local and roots.sends_roots_with_requests(calling):
-            return await self._detect_from_roots(roots.request_roots(calling))
+        if self._is_local and sends_roots_with_requests(calling):
+            return await self._detect_from_roots(request_roots(calling))
         if self._project is not None:
             return self._project
         async with self._lock:

@@ -20,7 +20,7 @@ from mcp.types import (
 )
 
 from cortex.base.version import __version__
-from cortex.mcp import call_tool, initialize, prompts, resources, roots, subscriptions, tools
+from cortex.mcp import call_tool, calling, initialize, prompts, resources, subscriptions, tools
 from cortex.mcp.calling import Calling, ProtocolError
 from cortex.mcp.client_folder import is_team_folder
 from cortex.mcp.session import ClientSession
@@ -143,7 +143,7 @@ def _wrap_with_roots_request[P, T](
     async def handle(ctx: SdkContext, params: P) -> T | InputRequiredResult:
         try:
             return await handler(ctx, params)
-        except roots.RootsNeeded:
-            return InputRequiredResult.model_validate(roots.ask_for_roots())
+        except calling.RootsNeeded:
+            return InputRequiredResult.model_validate(calling.ask_for_roots())
 
     return handle

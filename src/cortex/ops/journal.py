@@ -23,7 +23,7 @@ from cortex.ops import clock_check
 from cortex.ops.permissions import ACTING_GRANT, ACTING_KEY, ACTING_WRITER, Permissions
 from cortex.settings import Settings
 from cortex.sync.state import hub_state
-from cortex.sync.state.removed_member import MemberRemoved, is_removed
+from cortex.sync.state.cluster import MemberRemoved, is_removed
 from cortex.trust.access.api_key_records import KeysChanged
 from cortex.trust.admission.policy import PolicyChanged, has_reviewed
 from cortex.trust.votes import apply

@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Corrupt, Invalid, NotFound
 from cortex.ledger import attribution, chain, checkpoint, merkle, verification
 from cortex.ledger.findings import Findings, report_unexpected_errors
-from cortex.memory.ops.users.chains import UserCheckpoint, UserLedger, UserVerification
+from cortex.memory.ops.users.requests import UserCheckpoint, UserLedger, UserVerification
 from cortex.postgres.loading import ALL_PARTS
 from cortex.postgres.tables import LOG_ID, ChainRow
 from cortex.postgres.transactions import UserTransactions, check_signature

@@ -14,12 +14,12 @@ from functools import partial
 from cortex.base import limits
 from cortex.base.system.blocking import BlockingLoop
 from cortex.errors import CortexError
-from cortex.memory.background import backlog, embed_batch
+from cortex.memory.background import backlog
 from cortex.memory.background.bounded_call import call_with_timeout
 from cortex.memory.background.semantic_index import EMBED_BEFORE_SEARCH_BYTES, EMBED_GRACE_SECONDS, REFUSED_MAX
 from cortex.memory.ops.search.search_plan import EMBED_BEFORE_SEARCH_TASKS, EMBED_OWN_FACTS_MS
 from cortex.memory.updates import progress
-from cortex.postgres import images
+from cortex.postgres import loading
 from cortex.postgres.transactions import UserTransactions
 from cortex.postgres.vectors import StoredVectors, UserSemanticIndex
 from cortex.postgres.working_copy import COPY_IDLE_SECONDS, USER_WAIT_SECONDS, UserLocks, WorkingCopy
@@ -52,7 +52,7 @@ class Indexer:
         self._thread.start()
 
     def has_work(self, copy: WorkingCopy) -> bool:
-        return self.has_unindexed(copy) or images.is_due(copy)
+        return self.has_unindexed(copy) or loading.is_due(copy)
 
     def has_unindexed(self, copy: WorkingCopy) -> bool:
         return self._can_embed(copy) or any(progress.count_waiting(copy.tx))
@@ -126,11 +126,11 @@ class Indexer:
         """Run one round, or else renew the user's image. Return whether another step may find work."""
 
         async def check_image(copy: WorkingCopy) -> bool:
-            return images.is_due(copy)
+            return loading.is_due(copy)
 
         async def renew_image(copy: WorkingCopy) -> None:
-            if images.is_due(copy):
-                images.save_image(copy, self._transactions.make_signer(project))
+            if loading.is_due(copy):
+                loading.save_image(copy, self._transactions.make_signer(project))
 
         if await self._run_round(project, math.inf, embeds=True):
             return True
@@ -142,7 +142,7 @@ class Indexer:
         """Embed one batch, or else link one. Return whether another round may find work."""
         is_urgent = until < math.inf  # only a read has a deadline
 
-        async def plan(copy: WorkingCopy) -> tuple[list[embed_batch.EmbedTask], bool]:
+        async def plan(copy: WorkingCopy) -> tuple[list[backlog.EmbedTask], bool]:
             tasks = self._choose_tasks(copy, is_urgent=is_urgent) if embeds else []
             return tasks, not tasks and self._can_link(copy)
 
@@ -158,7 +158,7 @@ class Indexer:
     def _can_embed(self, copy: WorkingCopy) -> bool:
         return backlog.has_pending(copy.tx) and self._embedder.explain_unavailable() is None
 
-    def _choose_tasks(self, copy: WorkingCopy, *, is_urgent: bool) -> list[embed_batch.EmbedTask]:
+    def _choose_tasks(self, copy: WorkingCopy, *, is_urgent: bool) -> list[backlog.EmbedTask]:
         """Choose the next texts. A read leaves a large backlog and very long texts to the thread."""
         if not self._can_embed(copy):
             return []
@@ -168,9 +168,9 @@ class Indexer:
         bytes_max = EMBED_BEFORE_SEARCH_BYTES if is_urgent else None
         return backlog.choose_batch(copy.tx, refused, bytes_max=bytes_max, limit=limits.EMBED_BATCH)
 
-    async def _embed(self, project: str, tasks: list[embed_batch.EmbedTask], until: float) -> bool:
+    async def _embed(self, project: str, tasks: list[backlog.EmbedTask], until: float) -> bool:
         embedder = self._embedder
-        embed = partial(embed_batch.embed_tasks, tasks, embedder, lambda: self._is_stopped or time.monotonic() > until)
+        embed = partial(backlog.embed_tasks, tasks, embedder, lambda: self._is_stopped or time.monotonic() > until)
         if until < math.inf:
             result = await call_with_timeout(embed, max(0, until - time.monotonic()) + EMBED_GRACE_SECONDS)
         else:

@@ -1,11 +1,19 @@
 """Brings a working copy up to date with PostgreSQL. The caller holds the user's lock or reads from one snapshot."""
 
+import hashlib
 from collections.abc import Collection, Sequence
+from compression import zstd
+from functools import cache
 from typing import Any, Literal
 
 import msgspec
+from msgspec import Struct, structs
+from nacl.exceptions import CryptoError
+from nacl.secret import SecretBox
 
+from cortex.base.version import __version__
 from cortex.db.connect import Tx, query_integer
+from cortex.db.migrate import load_migrations
 from cortex.errors import Corrupt
 from cortex.ledger import chain
 from cortex.ledger.checkpoint import Signer
@@ -13,7 +21,7 @@ from cortex.ledger.mark_entries import ENTRY_KIND
 from cortex.memory.facts import change_versions
 from cortex.memory.index import full_text
 from cortex.memory.search import dialogue_windows, near_duplicates
-from cortex.postgres import images, tables
+from cortex.postgres import tables
 from cortex.postgres.connections import Connection
 from cortex.postgres.signing import RESTORE_HINT
 from cortex.postgres.tables import ENTRY_COLUMNS, LOG_ID, PROJECT_ID, REVISION_COLUMNS, ChainRow
@@ -44,6 +52,15 @@ _RETIRE = (
     "UPDATE revision SET (retired_at, retired_log, retired_idx) ="
     f" (SELECT ts, log, idx FROM transactions WHERE log = {LOG_ID} AND idx = ?) WHERE rev = ? RETURNING id"
 )
+
+# A user below both of these loads faster from their rows. An empty copy has half a megabyte.
+IMAGE_REVISIONS_MIN = 128
+_IMAGE_BYTES_MIN = 1 << 20
+IMAGE_BYTES_MAX = 256 << 20
+# An image is replaced after this many new entries, or after this fraction of the user's revisions if that is more.
+_NEW_ENTRIES_MIN = 16
+_NEW_ENTRIES_ONE_IN = 16
+_COUNT_NEW_ERASURES = f"SELECT count(*) FROM transactions WHERE log = {LOG_ID} AND idx >= ? AND kind = 'erase'"
 
 
 class CopyLoader:
@@ -78,7 +95,7 @@ class CopyLoader:
         copy = self._copy
         # An entry takes longer to apply than to load, so an image that lacks many is of no use.
         tries_image = not copy.ignores_image and row.image_size > row.size * _IMAGE_SHARE_MIN
-        if tries_image and images.load_image(self._connection, copy, self._signer) and self._apply_new_entries(row):
+        if tries_image and _load_image(self._connection, copy, self._signer) and self._apply_new_entries(row):
             return
         copy.clear()
         copy.has_foreign_image = tries_image
@@ -190,3 +207,72 @@ class CopyLoader:
 
 def _find_last_id(tx: Tx) -> int:
     return query_integer(tx, "SELECT ifnull(max(id), 0) FROM revision")
+
+
+# The image of a working copy: a cache in PostgreSQL that spares the next host from indexing all of a user's texts. It
+# is encrypted, so that only a host can write it. An erasure deletes it, and the next one has no trace of the text.
+
+
+class _Image(Struct, array_like=True):
+    row: ChainRow
+    parts: set[str]
+    pages: memoryview
+
+
+_DECODER = msgspec.msgpack.Decoder(_Image)
+
+
+def is_due(copy: WorkingCopy) -> bool:
+    if copy.row is None:
+        return False
+    size = query_integer(copy.tx, "SELECT ifnull(max(size), 0) FROM ledger_log")  # includes the unsaved entries
+    loses_image = query_integer(copy.tx, _COUNT_NEW_ERASURES, (copy.row.size,)) > 0
+    new_entries = size - (0 if copy.has_foreign_image or loses_image else copy.row.image_size)
+    if new_entries < _NEW_ENTRIES_MIN:
+        return False
+    revisions = query_integer(copy.tx, "SELECT count(*) FROM revision")
+    if not revisions or revisions > new_entries * _NEW_ENTRIES_ONE_IN:
+        return False
+    size_bytes = copy.measure_bytes()
+    return (revisions >= IMAGE_REVISIONS_MIN or size_bytes >= _IMAGE_BYTES_MIN) and size_bytes <= IMAGE_BYTES_MAX
+
+
+def save_image(copy: WorkingCopy, signer: Signer) -> None:
+    """Replace the user's image. This needs their lock, or it could bring back what an erasure has just deleted."""
+    assert copy.row is not None, "the copy is loaded"
+    assert copy.connection is not None, "the user is locked"
+    encoded = msgspec.msgpack.encode(_Image(copy.row, copy.parts, memoryview(copy.serialize())))
+    copy.connection.execute(
+        "INSERT INTO cortex.image VALUES (%s, %b) ON CONFLICT (project) DO UPDATE SET data = excluded.data",
+        (copy.project, bytes(_make_box(signer).encrypt(zstd.compress(encoded, 1)))),
+    )
+    copy.row = structs.replace(copy.row, image_size=copy.row.size)
+    copy.has_foreign_image = False
+
+
+def _load_image(connection: Connection, copy: WorkingCopy, signer: Signer) -> bool:
+    """Put a copy into the state of the user's image. Return False if there is none that this version can use."""
+    query = "SELECT data FROM cortex.image WHERE project = %s"
+    row = connection.execute(query, (copy.project,), binary=True).fetchone()
+    if row is None:
+        return False
+    try:
+        image = _DECODER.decode(zstd.decompress(_make_box(signer).decrypt(row[0])))
+    except CryptoError:
+        return False
+    copy.deserialize(image.pages)
+    copy.row = image.row
+    copy.parts = image.parts
+    return True
+
+
+def _make_box(signer: Signer) -> SecretBox:
+    """Derive a key that opens only the images of this user and this version of Cortex."""
+    return SecretBox(
+        hashlib.blake2b(f"{_name_format()} {signer.name}".encode(), key=signer.seed, digest_size=32).digest()
+    )
+
+
+@cache
+def _name_format() -> str:
+    return f"cortex-scrubbed-image {__version__} {load_migrations()[-1].digest} {ChainRow.__struct_fields__}"

@@ -11,12 +11,12 @@ from cortex.base import limits, times
 from cortex.base.plurals import format_count
 from cortex.base.version import __version__
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.memory.facts import language_share
+from cortex.memory.facts import counts
 from cortex.memory.index.vector_query import PASSAGE
 from cortex.postgres import api_keys
 from cortex.postgres.connections import Connections
 from cortex.settings import Settings
-from cortex.trust.access.api_key_expiry import diagnose_expiry
+from cortex.trust.access.api_key_records import diagnose_expiry
 
 # With more entries than this, the large tables are counted in a sample of about this size.
 COUNTED_ENTRIES_MAX = 1_000_000
@@ -31,8 +31,8 @@ _COUNT_USERS = "SELECT count(changed_at), count(*), coalesce(sum(size), 0)::bigi
 _COUNT_PENDING = f"SELECT count(*) FROM cortex.pending WHERE task = {PASSAGE}"
 # A page has few users, so the random salts choose among the rows of many pages.
 _SAMPLE_TEXTS = (
-    f"SELECT left(content, {language_share.SAMPLE_CHARS}) FROM cortex.revision TABLESAMPLE SYSTEM ({{}}) REPEATABLE (0)"
-    f" WHERE retired_at IS NULL ORDER BY salt LIMIT {language_share.SAMPLE_FACTS}"
+    f"SELECT left(content, {counts.SAMPLE_CHARS}) FROM cortex.revision TABLESAMPLE SYSTEM ({{}}) REPEATABLE (0)"
+    f" WHERE retired_at IS NULL ORDER BY salt LIMIT {counts.SAMPLE_FACTS}"
 )
 _READ_STATE = (
     "SELECT current_setting('server_version'), current_setting('transaction_read_only') = 'on',"
@@ -105,7 +105,7 @@ def _estimate_foreign_share(connections: Connections) -> float:
     [(_, _, entries, _)] = connections.fetch(_COUNT_USERS)
     percent = 100 * _SAMPLED_ROWS_MAX / max(entries, _SAMPLED_ROWS_MAX)
     rows = connections.fetch(_SAMPLE_TEXTS.format(percent))
-    return language_share.measure_foreign_share([text for (text,) in rows])
+    return counts.measure_foreign_share([text for (text,) in rows])
 
 
 def _check_access(*, is_read_only: bool) -> Check:

@@ -3,11 +3,12 @@
 import asyncio
 import contextvars
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import Future
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any, cast
 
 from anyio import to_thread
@@ -16,28 +17,35 @@ from msgspec import Struct, json, structs
 from cortex.admin.database_file import ReadStatus
 from cortex.admin.doctor import Diagnose, check_learning
 from cortex.app import get_default_actor
-from cortex.base import metrics, times, tracing
+from cortex.base import limits, metrics, times, tracing
+from cortex.base.plurals import format_count
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.request_base import Cutoff, Request, encode_custom
 from cortex.base.system import blocking
 from cortex.base.system.thread_pool import ThreadPool
-from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project
+from cortex.base.user_projects import DEFAULT_PREFIX, is_user_project, make_name_start
 from cortex.db.connect import query_integer, query_value
 from cortex.dispatch.idempotency import build_claim
 from cortex.dispatch.invoke import permit, require_operation, validate
 from cortex.dispatch.local_backend import run_on_database
 from cortex.documents.imports.import_files import note_pending
 from cortex.documents.imports.import_request import ImportFiles, ImportReport
-from cortex.errors import CortexError, Invalid, TooLarge, Unavailable, make_closed_error
+from cortex.errors import Corrupt, CortexError, Invalid, TooLarge, Unavailable, make_closed_error
 from cortex.memory.background.embedder_handle import QUERY_REMEMBERED_CHARS_MAX, EmbedderHandle
-from cortex.memory.ops.erasure.requests import ForgetFacts
-from cortex.memory.ops.erasure.retention import ExpiredMessages, ExpireMessages
+from cortex.memory.gate.project_access import ProjectAccess
+from cortex.memory.ops.erasure.requests import ForgetFacts, ForgottenFacts
+from cortex.memory.ops.erasure.retention import ExpiredMessages, ExpireMessages, ForgetMessages
 from cortex.memory.ops.facts.read import ShowFact
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.memory.ops.users.chains import ExportUserLedger, GetUserCheckpoint, VerifyUser
-from cortex.memory.ops.users.listing import ListUsers
-from cortex.memory.ops.users.requests import BuildLearningPrompt, NarrowedRequest
+from cortex.memory.ops.users.listing import ListUsers, UserPage, UserSummary
+from cortex.memory.ops.users.requests import (
+    BuildLearningPrompt,
+    ExportUserLedger,
+    GetUserCheckpoint,
+    NarrowedRequest,
+    VerifyUser,
+)
 from cortex.memory.runtime.answer_cache import AnswerCache
 from cortex.memory.runtime.store_pace import StorePace
 from cortex.memory.search.period_ranking import choose_words
@@ -46,7 +54,7 @@ from cortex.ops.context import Caller, Context
 from cortex.ops.journal import LocalJournal
 from cortex.ops.operation import Operation
 from cortex.ops.permissions import ACTING_KEY
-from cortex.postgres import all_users, api_keys, chains, operations, overview, saved_responses, schema, signing
+from cortex.postgres import api_keys, chains, operations, overview, saved_responses, schema, signing
 from cortex.postgres.connections import POSTGRES_CONNECTIONS_MAX, Connections, translate_errors
 from cortex.postgres.indexing import Indexer
 from cortex.postgres.loading import ALL_PARTS
@@ -67,6 +75,9 @@ USER_BYTES_MAX = 1 << 30
 _QUICK_WRITE_BYTES_MAX = 1 << 20
 # The journal must not sign checkpoints, because each transaction ends with one.
 _NEVER = 10**12
+
+# Retention stops after this many users were unavailable, because the database itself may be.
+_UNAVAILABLE_USERS_MAX = 5
 
 
 class PostgresStore:
@@ -168,7 +179,7 @@ class PostgresStore:
 
                 return await build_prompt(partial(self._run, caller), request)
             case ListUsers():
-                return all_users.list_users(self.connections, caller.grant.reach, request)
+                return list_users(self.connections, caller.grant.reach, request)
             case ExpireMessages():
                 return await self._expire_messages(caller, request, idempotency_key)
             case ReadStatus():
@@ -196,7 +207,7 @@ class PostgresStore:
             claim = build_claim(caller, request, require_operation(request).name, key, times.now())
             before = saved_responses.keep_first_value(self.connections, claim, str(request.before))
             request = structs.replace(request, before=Cutoff(before))
-        return await all_users.expire_messages(
+        return await expire_messages(
             self.connections,
             caller.grant.reach,
             request,
@@ -360,3 +371,60 @@ async def _invoke_on_copy(ctx: Context, request: Request[Struct], *, decoded: bo
 def _run_in_new_loop[T](work: Callable[[], Awaitable[T]]) -> T:
     with closing(blocking.BlockingLoop()) as loop:
         return loop.run(work)
+
+
+# Two requests that cross users: listing them, and retention. Both read just the table `chain`.
+
+
+def list_users(connections: Connections, reach: ProjectAccess, request: ListUsers) -> UserPage:
+    users = _iter_users(connections, reach, request.prefix, "changed_at IS NOT NULL", after=request.cursor or "")
+    return request.build_page(list(islice(users, request.limit + 1)))
+
+
+async def expire_messages(
+    connections: Connections,
+    reach: ProjectAccess,
+    request: ExpireMessages,
+    erase: Callable[[str, ForgetMessages], Awaitable[ForgottenFacts]],
+) -> ExpiredMessages:
+    oldest = "oldest_message_at" if request.keep_learned else "least(oldest_message_at, oldest_learned_at)"
+    own = ForgetMessages(before=request.before, keep_learned=request.keep_learned)
+    users = 0
+    facts = 0
+    failures: dict[str, CortexError] = {}
+    for user in _iter_users(connections, reach, request.prefix, f"{oldest} < %s", str(request.before)):
+        try:
+            erased = await erase(user.project, own)
+        except (Corrupt, Unavailable) as error:  # Otherwise no run would ever reach the later users.
+            failures[user.project] = error
+            if sum(isinstance(each, Unavailable) for each in failures.values()) == _UNAVAILABLE_USERS_MAX:
+                break
+            continue
+        users += bool(erased.facts)
+        facts += erased.facts
+    if failures:
+        raise _summarize_failures(failures, users)
+    return ExpiredMessages(users=users, facts=facts, unconfirmed=[], unscrubbed=facts)
+
+
+def _summarize_failures(failures: dict[str, CortexError], users: int) -> CortexError:
+    project, error = failures.popitem()
+    others = f" and {len(failures)} more" if failures else ""
+    error.message = (
+        f"expired the messages of only {format_count(users, 'user')}; {project}{others} failed: {error.message}"
+    )
+    return error
+
+
+def _iter_users(
+    connections: Connections, reach: ProjectAccess, prefix: str, condition: str, *parameters: str, after: str = ""
+) -> Iterator[UserSummary]:
+    start = make_name_start(prefix)
+    query = (
+        f"SELECT project, changed_at FROM cortex.chain WHERE project > %s AND project < %s AND {condition}"
+        f" ORDER BY project LIMIT {limits.PAGE_MAX + 1}"
+    )
+    past = start + after
+    while rows := connections.fetch(query, (past, f"{start}g", *parameters)):
+        yield from (UserSummary(project=project, changed_at=at) for project, at in rows if reach.includes(project))
+        past = rows[-1][0]

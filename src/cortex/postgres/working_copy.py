@@ -34,8 +34,9 @@ class OutdatedCopyError(Exception):
 
 
 class WorkingCopy(Database):
-    """A `Database` without files or threads. One thread uses it at a time, and `saving.py` makes its changes durable.
+    """A `Database` without files or threads. One thread uses it at a time.
 
+    `transactions.py` makes its changes durable.
     Unless it comes from an image, it stays in one transaction, so that a rollback empties it.
     """
 
@@ -46,7 +47,7 @@ class WorkingCopy(Database):
         migrate.create_tables(self.tx)
         for table in _INDEXES:  # `_purge_index` is much faster
             self.tx.execute(f"INSERT INTO {table} ({table}, rank) VALUES ('secure-delete', 0)")
-        self.tx.execute("DROP TRIGGER learn_user_wrote")  # a load would fire it, so `saving.py` does its work
+        self.tx.execute("DROP TRIGGER learn_user_wrote")  # a load would fire it, so `transactions.py` does its work
         self.project = ""
         self.used_at = 0.0
         self.size_bytes = 0

@@ -14,8 +14,8 @@ from cortex.memory.projects import private_record
 from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.permissions import EVERYTHING
-from cortex.server.headers import AGENT, FOLDER, FOR_MODEL, SUBFOLDER, read_project
 from cortex.server.overload import OverloadGuard
+from cortex.server.request_info import AGENT, FOLDER, FOR_MODEL, SUBFOLDER, read_project
 from cortex.sessions.activity.client_names import KNOWN_CLIENTS, is_client_agent
 from cortex.settings import project_detection
 from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, ApiKeyCache

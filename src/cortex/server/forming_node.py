@@ -18,7 +18,7 @@ from cortex.ops.context import ConnectedRouter, Context
 from cortex.server import problems, server, tls
 from cortex.server.member_port import JOIN_BYTES_MAX, serve_in_background
 from cortex.settings import Settings
-from cortex.sync.membership import addresses, certificates, discovery, forming, tables
+from cortex.sync.membership import addresses, certificates, discovery, tables
 from cortex.sync.membership.folder import MemberFolder
 from cortex.sync.membership.messages import parse_topic
 from cortex.sync.membership.roster import RosterEntry
@@ -61,7 +61,7 @@ class _FormingNode:
                 async with serve_in_background(self._answer_peer, server.listen(address, own.port), secure):
                     token = await self._wait_for_decision()
                 # The port is closed during the join, so that a half-joined node cannot report that it has no cluster.
-                await forming.enter_cluster(self._ctx, self._peers, token)
+                await discovery.enter_cluster(self._ctx, self._peers, token)
                 logger.info("%s has %s the cluster", own.node, "founded" if token is None else "joined")
             except CortexError as error:
                 self._log_once(error)
@@ -69,11 +69,11 @@ class _FormingNode:
 
     async def _wait_for_decision(self) -> ParsedToken | None:
         while True:
-            survey = await forming.survey_peers(self._peers)
+            survey = await discovery.survey_peers(self._peers)
             if self._folder.roster.exists():
                 raise Conflict("another command has already joined this database to a cluster")
             try:
-                return forming.choose_issuer(self._peers, self._id, survey)
+                return discovery.choose_issuer(self._peers, self._id, survey)
             except CortexError as error:
                 self._log_once(error)
             await asyncio.sleep(SURVEY_SECONDS)

@@ -15,7 +15,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex.base.short_hashes import compute_sha256
+from cortex.base.ids import compute_sha256
 from cortex.base.system import file_lock
 from cortex.base.version import __version__
 from cortex.settings import Settings

@@ -21,8 +21,7 @@ from cortex.memory.ops.users.requests import RecallUser, SearchUser
 from cortex.ops.permissions import Permissions
 from cortex.server import problems
 from cortex.server.body_budget import replay_first
-from cortex.server.headers import decode_headers
-from cortex.server.request_info import request_info
+from cortex.server.request_info import decode_headers, request_info
 
 SEARCHES = (SearchFacts, SearchUser, Recall, RecallUser)
 # Searches of one mode that run at once. This is enough to keep the embedder's threads and the readers busy.

@@ -16,12 +16,13 @@ from typing import Any
 
 import uvicorn
 from starlette.types import ASGIApp
+from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
 
 from cortex.base import limits, metrics
 from cortex.errors import Unavailable
 from cortex.server import tls
+from cortex.server.body_budget import BodyBudget
 from cortex.server.http1 import Http1Connection
-from cortex.server.websocket import Socket
 from cortex.settings import Settings
 
 # The keep-alive timeout. It is longer than the clients' timeout, so that they close first.
@@ -38,6 +39,9 @@ DEFER_SECONDS = 0.001
 ERROR_PAUSE_SECONDS = 1
 
 logger = logging.getLogger("cortex.serving.server")
+
+# The WebSocket close code for "Try Again Later".
+_LATER = 1013
 
 
 def listen(host: str, port: int, *, dual_stack: bool = False) -> socket.socket:
@@ -243,3 +247,45 @@ def raise_file_limit(count: int) -> None:
     wanted = count if hard == resource.RLIM_INFINITY else min(count, hard)
     if soft != resource.RLIM_INFINITY and soft < wanted:
         resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+
+
+class Socket(WebSocketsSansIOProtocol):
+    """A WebSocket connection that counts the bytes of incomplete messages, which the application cannot see."""
+
+    # The progress of the incoming message at the last check, and the time when it last changed.
+    _progress = 0
+    _since = 0.0
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._arriving = BodyBudget()
+
+    def data_received(self, data: bytes) -> None:
+        """Process incoming data, and close the connection if the budget is used up."""
+        try:
+            self._arriving.count(len(data))
+        except Unavailable as error:
+            self._arriving.release()
+            self.conn.fail(_LATER, str(error))
+            self.transport.write(b"".join(self.conn.data_to_send()))
+            self.transport.close()
+            return
+        super().data_received(data)
+        if not self.frames and not self.conn.reader.buffer:
+            self._arriving.release()  # no partial message is buffered, for example after a ping
+
+    def send_receive_event_to_app(self) -> None:
+        """Deliver a complete message and release its budget, since the application reads it immediately."""
+        super().send_receive_event_to_app()
+        self._arriving.release()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._arriving.release()
+        super().connection_lost(exc)
+
+    def is_overdue(self, now: float, *, crowded: bool) -> bool:
+        progress = self._arriving.size // limits.HTTP_PACE_BYTES
+        if progress != self._progress:
+            self._progress = progress
+            self._since = now
+        return progress > 0 and now - self._since > limits.HTTP_CLIENT_SECONDS

@@ -18,8 +18,7 @@ from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_log import SessionLog
 from cortex.sessions.tasks import StatedTask
 from cortex.sessions.transcripts import cues
-from cortex.sessions.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps
-from cortex.sessions.transcripts.tool_calls import list_written_files
+from cortex.sessions.transcripts.model import ToolCall, TurnStep, WrittenFiles, iter_steps, list_written_files
 from cortex.sessions.unfinished import SessionState
 from cortex.settings import Settings
 

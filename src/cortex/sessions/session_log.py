@@ -17,6 +17,8 @@ from cortex.errors import Invalid
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.clients.adapter import CLIENT_MESSAGES
 from cortex.sessions.transcripts.model import (
+    PATH_ARGUMENTS,
+    WRITING_TOOL,
     AgentAnswer,
     ClientNotice,
     Prompt,
@@ -25,11 +27,12 @@ from cortex.sessions.transcripts.model import (
     TurnStep,
     WrittenFiles,
     iter_steps,
+    list_patched_files,
+    read_command,
 )
 from cortex.sessions.transcripts.outcomes import find_lessons, is_test_command, read_test_result
 from cortex.sessions.transcripts.progress import SessionProgress
 from cortex.sessions.transcripts.screen import SessionScreen
-from cortex.sessions.transcripts.tool_calls import PATH_ARGUMENTS, WRITING_TOOL, list_patched_files, read_command
 
 # Only the start of each text counts.
 HOOK_TEXT_CHARS = 16 << 10

@@ -10,11 +10,20 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base import token_count
+from cortex.base.sensitive import credentials, personal
 from cortex.base.sensitive.secret_text import remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
 from cortex.documents.formats.private_text import strip_wrappers
 from cortex.memory.prompts import terms
+from cortex.parts import LIST_TOUCHED
 from cortex.sessions import tasks
+from cortex.sessions.episodes.model import (
+    EPISODE_UNITS_MAX,
+    EpisodeData,
+    EpisodeOutcome,
+    parse_session,
+    read_commit_subjects,
+)
 from cortex.sessions.kept import kept_sessions, session_turns
 from cortex.sessions.kept.kept_sessions import (
     CAUSE,
@@ -30,6 +39,7 @@ from cortex.sessions.kept.session_turns import TurnChanges
 from cortex.sessions.screen import TextScreen
 from cortex.sessions.session_log import SessionLog, SessionTurn
 from cortex.sessions.transcripts.outcomes import find_causes, find_former_lessons, find_lessons
+from cortex.settings import Settings
 from cortex.settings.project_detection import find_worktree
 
 # If its files, commits and outcomes exceed this size, an episode lists fewer files. Prompts rarely match those.
@@ -59,6 +69,8 @@ SESSION_LESSONS_MAX = 12
 # A session that wrote no files is saved only if a prompt and its answer have at least these sizes.
 FINDING_ASKED_BYTES = 12
 FINDING_BYTES = 40
+
+_ADDRESS_BYTES_MAX = 300
 
 
 class SessionSummary(Struct, frozen=True):
@@ -279,3 +291,45 @@ def _excerpt_answer(prose: str, max_chars: int) -> str:
 def _format_list(name: str, last: list[str], count: int) -> Iterable[str]:
     if last:
         yield f"{name}: {', '.join(last)}{f' and {count - len(last)} more' * (count > len(last))}"
+
+
+def describe_episode(
+    settings: Settings, host: str, folder: Path, log: SessionLog, summary: SessionSummary
+) -> EpisodeData | None:
+    """Return a session's episode data, or None if it would add nothing to the summary's text."""
+    has_code = uses_code_memory(settings)
+    is_tested = log.tests_passed is not None and bool(summary.files or log.commits or log.quiet_commits)
+    if not (summary.lessons or (summary.files and has_code) or is_tested):
+        return None
+    units: list[str] = []
+    # A symbol's name may quote private text.
+    if has_code and summary.files and not summary.had_private_text and (list_touched := LIST_TOUCHED.find()):
+        since = f"{next(iter(log.commits))}^" if log.commits else None
+        units = list_touched(settings, host, folder, [folder / path for path in summary.files], since)
+    subjects = read_commit_subjects(summary.content)
+    outcome = _judge_outcome(log, has_commits=bool(subjects))
+    return EpisodeData(
+        task=subjects or summary.answer or parse_session(summary.content).task,
+        outcome=outcome,
+        basis="assumed" if outcome == "unknown" else "tested",
+        lessons=summary.lessons,
+        units=list(filter(_is_storable, (units or summary.files)[:EPISODE_UNITS_MAX])),
+    )
+
+
+def uses_code_memory(settings: Settings) -> bool:
+    return settings.code_enabled != "off" and settings.code_folder.is_dir()
+
+
+def _judge_outcome(log: SessionLog, *, has_commits: bool) -> EpisodeOutcome:
+    """Judge the outcome by the tests. A commit alone is not a success, since a rollback is a commit too."""
+    if not (log.files or has_commits):
+        return "unknown"
+    if log.tests_passed is False:
+        return "partial" if has_commits else "failure"
+    return "success" if log.tests_passed else "unknown"
+
+
+def _is_storable(address: str) -> bool:
+    is_plain = address.isprintable() and len(address.encode()) <= _ADDRESS_BYTES_MAX
+    return is_plain and not (credentials.find(address) or personal.find(address))

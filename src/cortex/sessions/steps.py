@@ -11,7 +11,7 @@ from cortex.memory.recall import briefings
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.calls import OperationCall
 from cortex.ops.context import Caller
-from cortex.sessions import continuing, tasks, unfinished
+from cortex.sessions import tasks, unfinished
 from cortex.sessions.activity.client_names import identify_client
 from cortex.sessions.kept import captured
 from cortex.sessions.unfinished import SessionState
@@ -77,7 +77,7 @@ async def _write_handover(
     call: OperationCall, request: Recall, states: list[SessionState], own: SessionState | None
 ) -> str:
     settings = call.backend.settings
-    chosen = continuing.choose_session((request.query or "").strip(), states)
+    chosen = unfinished.choose_session((request.query or "").strip(), states)
     if chosen is None:
         return ""
     from cortex.sessions import handover  # it parses transcripts, and most recalls do not
@@ -89,7 +89,7 @@ async def _write_handover(
         handover.write_handover, settings, chosen, states, min(room, handover.HANDOVER_TOKENS)
     )
     if own is not None:
-        await asyncio.to_thread(continuing.record_takeover, settings.home, own.entry.session, chosen)
+        await asyncio.to_thread(unfinished.record_takeover, settings.home, own.entry.session, chosen)
     return text
 
 

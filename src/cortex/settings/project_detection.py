@@ -10,8 +10,8 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base import limits
+from cortex.base.ids import compute_sha256
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.short_hashes import compute_sha256
 from cortex.base.system import files
 from cortex.base.system.invocation import ENVIRON, make_absolute
 from cortex.base.system.name_folding import resolve_spelling

@@ -12,7 +12,7 @@ from msgspec import Struct
 from cortex.base.system.files import locate_restore_plan
 from cortex.base.system.invocation import ENVIRON, get_current_folder, make_absolute
 from cortex.errors import Invalid, TooLarge, Unavailable
-from cortex.settings import placeholders, project_detection, toml_file, value_types
+from cortex.settings import project_detection, toml_file, value_types
 from cortex.settings.table import ENVIRONMENT_PREFIX, HOME_VARIABLES, NO_FILE, SETTINGS, Setting, Settings
 from cortex.settings.value_types import RawSetting, Value
 
@@ -276,7 +276,7 @@ def _from_environment(
     for variable in variables:
         setting = _BY_VARIABLE[variable]
         is_path = setting.kind is value_types.PATH
-        if text := placeholders.read_variable(environ.get(variable, ""), environ, user_home, is_path=is_path):
+        if text := value_types.read_variable(environ.get(variable, ""), environ, user_home, is_path=is_path):
             if setting.secret:  # a secret is often a file's whole content, as with `kubectl create secret --from-file`
                 text = text.removeprefix("\ufeff").rstrip("\r\n")
             values[setting.name] = parse_value(

@@ -1,5 +1,6 @@
 """The types of settings, which validate a raw value and convert it to its final form."""
 
+import os
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -11,7 +12,7 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.errors import Invalid
-from cortex.settings import placeholders, project_detection
+from cortex.settings import project_detection
 from cortex.settings.toml_file import BACKSLASH_HINT
 
 SIDECAR_FROM_MAX = 1_000_000_000
@@ -61,6 +62,11 @@ _NODE = r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}"
 _PEER = rf"(?:{_NODE}=\[[0-9A-Fa-f:]{{2,45}}\]|(?:{_NODE}=)?[A-Za-z0-9][A-Za-z0-9.-]{{0,252}})(?::[1-9][0-9]{{0,4}})?"
 _SURREAL_URL = compile_lazily(r"(?:ws|http)s?://[A-Za-z0-9.:\[\]_-]{1,260}(?:/[A-Za-z0-9._/-]{0,260})?")
 _SHOWN_CHARS = 60
+
+# Matches ${NAME}, ${env:NAME} and ${NAME:-default}. Patterns are compiled lazily, since most processes need none.
+_BRACED = r"\$\{(?:env:)?(?P<braced>[^{}]{1,200}?)(?::-(?P<default>(?:[^{}]|\{[^{}]*\})*))?\}"
+_ANY = rf"{_BRACED}|\$(?:env:)?(?P<bare>[A-Za-z_][A-Za-z0-9_]*)|%(?P<windows>[A-Za-z_][A-Za-z0-9_]*)%"
+_HOME_NAMES = ("home", "userprofile", "userhome")
 
 
 class Secret(str):
@@ -142,7 +148,7 @@ def _make_lenient_switch(*other_values: str) -> SettingType:
 def _read_path(raw: RawSetting) -> Value:
     value = raw.value
     if isinstance(value, str):
-        value = placeholders.expand_path(value, raw.environ, raw.person)
+        value = _expand_path(value, raw.environ, raw.person)
     if not isinstance(value, str | Path) or not str(value) or "\0" in str(value):
         return None
     if str(value)[1:2] == ":" and any(char in str(value) for char in "\b\t\n\f\r"):  # TOML accepts "C:\temp"
@@ -410,3 +416,48 @@ CODE_MEMORY = _make_integer_type(50, 65_536)
 CODE_FILE = _make_integer_type(1, 65_536)
 CODE_VERSIONS = _make_integer_type(0, 1_000_000)
 CODE_DEADLINE = _make_integer_type(1, 3_600_000)
+
+
+def _expand_path(text: str, environ: Mapping[str, str], home: Path | None) -> str:
+    """Replace the placeholders in a path. Raises Invalid if a placeholder has no value.
+
+    `$` and `%` are legal in file names. An absolute path that exists is therefore left unchanged. So is a `$word` or
+    `%word%` inside a path if there is no such variable.
+    """
+    if not ("$" in text or "%" in text) or (Path(text).is_absolute() and os.path.lexists(text)):
+        return text
+
+    def replace(match: re.Match[str]) -> str:
+        if value := _look_up(match, environ, home):
+            return value
+        if match["default"] is not None:
+            return _expand_path(match["default"], environ, home)
+        if match["braced"] or match.start() == 0:
+            raise Invalid(f"the variable {match[0][:60]!r} is not set", "set that variable, or write the full path")
+        return match[0]
+
+    if re.match(rf"(?:{_ANY})\\", text):
+        text = text.replace("\\", os.sep)  # a Windows-style path, such as %USERPROFILE%\memory.db
+    return re.sub(_ANY, replace, text)
+
+
+def read_variable(text: str, environ: Mapping[str, str], home: Path | None, *, is_path: bool) -> str:
+    """Return the value of a `CORTEX_` variable, or "" if it is blank or an unexpanded `${…}`.
+
+    Placeholders are expanded only in paths, so that a URL or API key cannot be used to leak another variable.
+    """
+    match = re.fullmatch(_ANY, text) if text.startswith("${") else None
+    if match is not None and not (is_path and _look_up(match, environ, home)):
+        return match["default"] or ""
+    return text if text.strip() else ""
+
+
+def _look_up(match: re.Match[str], environ: Mapping[str, str], home: Path | None) -> str:
+    name = match["braced"] or match["bare"] or match["windows"]
+    if name.lower() in _HOME_NAMES and home is not None:
+        return str(home)
+    if name in ("/", "pathSeparator"):
+        return os.sep
+    value = environ.get(name, "")
+    # A variable whose value is itself a placeholder, as in CORTEX_DB=${CORTEX_DB}, counts as unset.
+    return "" if re.match(_ANY, value) else value

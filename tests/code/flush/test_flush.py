@@ -10,7 +10,7 @@ from tests.code.flush.drafts import FILES, PAY, REMOTE_WRITER, edit
 from tests.kills import describe_folder, run_job, run_until_step
 from tests.repositories import Repository
 
-from cortex.code.flush import branches
+from cortex.code.flush import destinations
 from cortex.errors import Conflict, Forbidden, Invalid, MergeFailed, NotFound, OutOfScope, SyncConflict
 from cortex.requests import ForkTree, ListLocks, PreviewFlush, ResolveFlush, RunFlush
 
@@ -123,7 +123,7 @@ def test_a_branch_that_is_in_use_or_moved_is_left_alone(shop: Repository, monkey
     for name in ("-x", "a..b", "HEAD", "a b", "a//b", "main/below"):
         with pytest.raises(Invalid):
             shop.ask(RunFlush(tree="draft", branch=name))
-    monkeypatch.setattr(branches, "refuse_checked_out", lambda *_: shop.git("branch", "-f", "topic"))
+    monkeypatch.setattr(destinations, "refuse_checked_out", lambda *_: shop.git("branch", "-f", "topic"))
 
     with pytest.raises(SyncConflict, match="moved"):
         shop.ask(COMMIT)

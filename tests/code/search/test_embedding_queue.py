@@ -9,8 +9,7 @@ from typing import Any
 
 from tests.mcp.client import connect_client
 
-from cortex.code.worker.embedding import URGENT_TEXTS
-from cortex.code.worker.embedding_queue import EMBEDDING_TREES_MAX
+from cortex.code.worker.embedding import EMBEDDING_TREES_MAX, URGENT_TEXTS
 from embedding_server import Server, vectors
 from repositories import CodeHome, Repository
 

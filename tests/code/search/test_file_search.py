@@ -10,7 +10,7 @@ from typing import Any
 import apsw
 import pytest
 
-from cortex.code.index import commit_rows
+from cortex.code.index import blob_rows
 from cortex.code.search import searcher, text_files
 from cortex.code.search.jobs import FileHit, SearchCode
 from cortex.code.search.text import format_hits, shorten_hits
@@ -139,11 +139,11 @@ def test_next_search_continues_the_history(shop: Repository, monkeypatch: pytest
 def test_history_is_read_again_after_garbage_collection(shop: Repository, monkeypatch: pytest.MonkeyPatch) -> None:
     commit(shop, "Handle daylight saving", {"shop/clock.py": "OFFSET = 1\n"})
     before = search(shop, "daylight")
-    monkeypatch.setattr(commit_rows, "STORED_COMMITS_MAX", 0)
+    monkeypatch.setattr(blob_rows, "STORED_COMMITS_MAX", 0)
 
     with closing(apsw.Connection(str(next(shop.home.settings.code_folder.glob("*/index.db"))))) as db:
         db.set_busy_timeout(60_000)
-        commit_rows.collect_commits(db)
+        blob_rows.collect_commits(db)
         assert db.execute("SELECT count(*) FROM git_commit").get == 0
 
     assert search(shop, "daylight") == before != []

@@ -8,7 +8,7 @@ from tests.code.sessions.shop import NOTES, list_conflicts, merge, read, start, 
 from tests.repositories import Repository
 
 from cortex import errors
-from cortex.base.system.limited_process import LimitedProcess
+from cortex.base.system.child_process import LimitedProcess
 from cortex.code.flush.jobs import SetCommand
 from cortex.code.sessions.jobs import ResolveConflict
 from cortex.code.vfs.jobs import WriteFile

@@ -14,7 +14,7 @@ from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
 from cortex.code import work_file
-from cortex.code.trees import clean_files
+from cortex.code.trees import disk_tree
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watcher import WorktreeWatcher
@@ -34,7 +34,7 @@ def read(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The files whose content was read. Git's index is used however small the repository is."""
     files: list[str] = []
     read_content = blobs.read_content
-    monkeypatch.setattr(clean_files, "TRACKED_FILES_MIN", 0)
+    monkeypatch.setattr(disk_tree, "TRACKED_FILES_MIN", 0)
     monkeypatch.setattr(blobs, "read_content", lambda path, mode: files.append(path) or read_content(path, mode))
     return files
 

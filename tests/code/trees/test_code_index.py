@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from tests.code.trees.observer import Observer, define
 from tests.repositories import Repository
 
-from cortex.code.index import garbage, indexer
+from cortex.code.index import blob_rows, indexer
 from cortex.code.index.parsers import LARGE_FILE_BYTES, MEDIUM_FILE_BYTES, ParserPool
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.storage import hold_lock
@@ -188,7 +188,7 @@ def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, obse
     workspace = observer.workspace
     counts = []
 
-    for later in (0, garbage.UNUSED_SECONDS_MAX + 1):
+    for later in (0, blob_rows.UNUSED_SECONDS_MAX + 1):
         list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))
         counts.append(workspace.index.db.execute("SELECT count(*) FROM parsed").get)
 

@@ -7,11 +7,11 @@ from contextlib import closing
 import pytest
 from msgspec import msgpack
 
-from cortex.bench.code.call_cases import build_tree
+from cortex.bench.code.accuracy import build_tree
 from cortex.code import work_file
 from cortex.code.answers.questions import FindCallers
 from cortex.code.compression import compress, decompress
-from cortex.code.index.folders import FolderIndex
+from cortex.code.index.view import FolderIndex
 from cortex.code.resolve.cache import ResolverCache
 from cortex.code.resolve.resolver import Resolver
 from cortex.code.trees.tree import Tree

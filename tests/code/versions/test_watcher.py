@@ -11,16 +11,16 @@ from contextlib import closing
 import pytest
 from tests.repositories import CodeHome, Repository
 
-from cortex.base.system.mounts import LOCAL_FILE_SYSTEMS, find_file_system
+from cortex.base.system.folder_identity import LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.code import work_file
 from cortex.code.storage import hold_lock
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.open_trees import OpenTrees
-from cortex.code.versions import early_edits, watcher
+from cortex.code.versions import watcher
 from cortex.code.versions.store import TreeStore
 from cortex.code.versions.watch_threads import WatchThreads
 from cortex.code.vfs import jobs
-from cortex.code.worker import keeper
+from cortex.code.worker import launch
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.workspaces.jobs import ListWorkspaces
 from cortex.git.blobs import hash_blob
@@ -116,7 +116,7 @@ def test_killed_worker_restarts_automatically_but_stopped_one_does_not(watched_r
 
     assert wait_until_kept(watched_repo.write({"a": b"after the kill"}), b"after the kill")
     watched_repo.home.close()
-    assert not keeper.was_killed(files)
+    assert not launch.was_killed(files)
 
 
 @pytest.fixture
@@ -171,7 +171,7 @@ def test_edits_during_the_first_scan_of_a_new_worktree_are_kept(repository, manu
 def test_a_first_scan_waits_for_a_job_while_edits_are_kept(repository, manual_watcher, monkeypatch):
     if find_file_system(repository.root) not in LOCAL_FILE_SYSTEMS:
         pytest.skip("needs a change feed")
-    monkeypatch.setattr(early_edits, "_POSTPONE_SECONDS_MAX", 3_600)
+    monkeypatch.setattr(watcher, "_POSTPONE_SECONDS_MAX", 3_600)
     task = repository.add_worktree("task")
     refresh = DiskTree.refresh
     scanned = []

@@ -9,7 +9,7 @@ from import_entries import items, notices, read, write
 
 from cortex.documents.formats.detect import detect
 from cortex.documents.formats.items import Item, ReadOptions
-from cortex.documents.formats.records import surveys
+from cortex.documents.formats.records import record_ids
 
 
 def as_lines(*records: dict[str, Any]) -> str:
@@ -46,7 +46,7 @@ def test_a_column_that_only_looks_like_an_id_loses_no_row(tmp_path: Path, table:
 def test_a_log_gives_the_last_version_of_each_record(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, buffered: int
 ) -> None:
-    monkeypatch.setattr(surveys, "_BUFFERED_MAX", buffered)
+    monkeypatch.setattr(record_ids, "_BUFFERED_MAX", buffered)
     log = as_lines(
         {"text": "No id"},
         {"id": 1, "text": "Use MySQL"},

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from import_entries import items, read, write
 
 from cortex.base import limits
-from cortex.documents.formats import split_text
 from cortex.documents.formats import text as importers_text
 from cortex.documents.formats.items import Item, Skip
 
@@ -71,7 +70,7 @@ def test_a_blank_file_has_no_entries(tmp_path: Path, content: bytes) -> None:
 
 @given(st.text(alphabet="ab.?! \n。", max_size=400), st.integers(1, 50))
 def test_pieces_fit_the_limit_and_preserve_the_text(text: str, chars_max: int) -> None:
-    found = list(split_text.split(text, chars_max))
+    found = list(importers_text.split_prose(text, chars_max))
 
     assert all(0 < len(piece) <= chars_max for _, piece in found)
     assert all(text.startswith(piece, offset) for offset, piece in found)

@@ -12,7 +12,7 @@ import numpy as np
 import pytest
 
 from cortex.base.user_projects import make_user_project
-from cortex.memory.background import embed_lock, semantic_index
+from cortex.memory.background import semantic_index
 from cortex.memory.background.link_schedule import LinkThread
 from cortex.memory.changes import facts
 from cortex.memory.embed.stub import WordEmbedder
@@ -216,7 +216,7 @@ def test_processes_take_turns_until_one_is_stuck(
         other.run(other.app.context.semantic_index._round_in_background())
         assert embedder.texts == []
 
-        monkeypatch.setattr(embed_lock, "EMBED_LOCK_WAIT_SECONDS", 0)
+        monkeypatch.setattr(semantic_index, "EMBED_LOCK_WAIT_SECONDS", 0)
         assert embedder.called.wait(WAIT_SECONDS)
     finally:
         stuck.release()

@@ -15,7 +15,7 @@ from tests.server.dashboard.dashboard_client import Visitor
 from cortex import requests as r
 from cortex.base import times
 from cortex.db.connect import connect_reader
-from cortex.mcp.transports.build import build_http_app
+from cortex.mcp.transports.http import build_http_app
 from cortex.memory.embed.stub import WordEmbedder
 from cortex.server.authentication import Authenticator
 from memory_harness import Clock, Memory

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cortex.memory.index.boost import apply_boosts
+from cortex.memory.search.ranking import apply_boosts
 
 AGES = st.floats(0, 1e6)
 SCORES = st.floats(1e-6, 1e3)

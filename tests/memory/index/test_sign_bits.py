@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from cortex.memory.index.sign_bits import SignBits
+from cortex.memory.index.vector_index import SignBits
 
 
 @pytest.mark.parametrize("words", [1, 4, 6])

@@ -13,7 +13,7 @@ from msgspec import structs
 
 from cortex.base import times
 from cortex.base.system import process_memory
-from cortex.mcp.output.hits import format_hits
+from cortex.mcp.output.text import format_hits
 from cortex.memory.background import link_schedule, linker
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters

@@ -13,8 +13,7 @@ from cortex.memory.ops.facts.projects import RenameProject
 from cortex.memory.ops.facts.read import ShowFact
 from cortex.memory.ops.facts.write import RetractFact
 from cortex.ops.permissions import Permissions
-from cortex.trust.ops.agents.agents import AddAgent, ShowAgent
-from cortex.trust.ops.agents.history import AgentHistory, ReadAgentHistory
+from cortex.trust.ops.agents.agents import AddAgent, AgentHistory, ReadAgentHistory, ShowAgent
 from cortex.trust.ops.agents.trust_level import TrustAgent
 from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
 from cortex.trust.ops.ledger.ledger import MakeCheckpoint

@@ -13,7 +13,7 @@ from cortex.memory.model import Fact
 from cortex.memory.ops.facts.write import NewFact, RetractFact, StoreFacts
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.memory.recall import folding
+from cortex.memory.recall import line_writer
 from cortex.memory.recall.briefings import Briefing
 from memory_harness import Clock, Memory
 from sampling import examples
@@ -244,11 +244,11 @@ NEARLY = st.lists(st.sampled_from(["alpha", "beta", "gamma", "delta", "not", "7"
 def test_folding_preserves_order_and_is_idempotent(texts: list[str]) -> None:
     facts = [fact(text, id=str(number), key=None) for number, text in enumerate(texts)]
 
-    repeats = folding.find_repeats(facts)
+    repeats = line_writer.find_repeats(facts)
     kept = [one for one in facts if one.id not in repeats]
 
     assert facts[:1] == kept[:1]
-    assert folding.find_repeats(kept) == {}
+    assert line_writer.find_repeats(kept) == {}
 
 
 def test_contradicting_fact_is_marked(memory: Memory) -> None:
@@ -296,7 +296,7 @@ def test_facts_contradict_if_key_values_differ_for_the_same_time(
     first = fact(**{"content": "tabs", **one})
     second = fact(**{"content": "spaces", "id": "2", **other})
 
-    assert expected is folding.are_contradictory(first, second) is folding.are_contradictory(second, first)
+    assert expected is line_writer.are_contradictory(first, second) is line_writer.are_contradictory(second, first)
 
 
 def test_a_long_fact_is_abridged_and_the_rest_is_counted(memory: Memory) -> None:

@@ -10,10 +10,10 @@ from starlette.types import Receive, Scope, Send
 from tests.sign_in.people_tokens import PUBLIC_URL, issue_token
 from tests.sync.hub.sites import Site
 
-from cortex.mcp.transports.build import build_http_app
+from cortex.mcp.transports.http import build_http_app
 from cortex.memory.embed.stub import WordEmbedder
 from cortex.requests import EnablePrivate
-from cortex.server import headers
+from cortex.server import request_info
 from cortex.server.authentication import Authenticator
 from cortex.server.rest.app import Rest
 from cortex.trust.ops.people.api_keys import ListKeys, RevokeKey
@@ -81,9 +81,13 @@ class AdmissionServer:
     def send(self, caller: str, route: str, project: str = "acme/shop", **options: Any) -> httpx2.Response:
         """Send a request such as `POST /v1/facts`. It may be refused."""
         person, _, tool = caller.partition("/")
-        sent = {"authorization": f"Bearer {self._secrets[person]}", headers.PROJECT: project, headers.AGENT: person}
+        sent = {
+            "authorization": f"Bearer {self._secrets[person]}",
+            request_info.PROJECT: project,
+            request_info.AGENT: person,
+        }
         if tool:
-            sent |= {headers.AGENT: tool, headers.FOR_MODEL: "1"}
+            sent |= {request_info.AGENT: tool, request_info.FOR_MODEL: "1"}
         sent |= options.pop("headers", {})
         response = self._runner.run(self._http.request(*route.split(), headers=sent, **options))
         assert response.status_code in (200, 201, 202, 400, 403, 404, 409, 410), f"CRASHED: {route}: {response.text}"

@@ -14,7 +14,7 @@ from cortex.client.private_app import NodeApp
 from cortex.mcp.project import ProjectResolver
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession, LazyApp, make_owner_identifier
-from cortex.mcp.transports.build import build_http_app
+from cortex.mcp.transports.http import build_http_app
 from cortex.server.authentication import Authenticator
 from mcp import Client
 

@@ -129,7 +129,7 @@ class TeamWorld(Sandbox):
         self.layout = layout
         (self.root / "gitconfig").write_text(GIT_CONFIG)
         self._patch.setenv("GIT_CONFIG_GLOBAL", str(self.root / "gitconfig"))
-        self._patch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+        self._patch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
         acme = self._start_server("acme")
         orbit = self._start_server("orbit")
         self.user = Project(["user"])

@@ -10,8 +10,8 @@ import pytest
 from dashboard_client import Elements, Visitor
 
 from cortex import requests as r
-from cortex.code.dashboard.colouring import colour_source
-from cortex.code.dashboard.picture import PictureNode, lay_out_picture
+from cortex.code.dashboard.graph_pages import PictureNode, lay_out_picture
+from cortex.code.dashboard.visit import colour_source
 from memory_harness import Memory
 from repositories import CodeHome, Repository
 

@@ -16,8 +16,8 @@ from cortex.admin import backup_status
 from cortex.base import times
 from cortex.memory.gate import browsing
 from cortex.memory.model import GIT_META_KEY
-from cortex.memory.ops.facts import summary
-from cortex.server.dashboard import fact_list_page, slow_query_cache
+from cortex.memory.ops.facts import browse
+from cortex.server.dashboard import fact_list_page, request
 from cortex.sessions.activity.events import FactRef, RecordedEvent
 from cortex.sessions.activity.record import ActivityRecord
 from memory_harness import Memory
@@ -30,7 +30,7 @@ RULES = (
 
 @pytest.fixture(autouse=True)
 def disable_cache(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 0)
 
 
 def import_text(memory: Memory, folder: Path, name: str, text: str, project: str = "work") -> None:
@@ -167,7 +167,7 @@ def test_a_partial_verification_does_not_count_as_verified(memory: Memory, visit
 def test_a_key_sees_only_its_projects_and_its_own_agents(
     memory: Memory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 10**9)
     import_text(memory, tmp_path, "salaries.md", RULES, project="office")
     fact = memory.store("Parcels take nine days").id
     deliver(memory, "one", fact, memory.store("My desk is by the window", private=True).id)
@@ -186,7 +186,7 @@ def test_a_key_sees_only_its_projects_and_its_own_agents(
 
 
 def test_cached_clients_are_not_shown_to_another_person(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 10**9)
     shown = (FactRef(memory.store("Parcels take nine days").id, 1),)
     event = RecordedEvent(at=times.now(), kind="tool", client="codex", agent="codex@ana", project="work", shown=shown)
     ActivityRecord.locate(memory.app.context.settings).append(structs.replace(event, has_key=True, person="ana"))
@@ -212,7 +212,7 @@ def test_a_large_memory_has_bounded_counts_but_complete_lists(
     memory: Memory, visitor: Visitor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(browsing, "COUNTED_REVISIONS_MAX", 3)
-    monkeypatch.setattr(summary, "CHARTED_REVISIONS_MAX", 3)
+    monkeypatch.setattr(browse, "CHARTED_REVISIONS_MAX", 3)
     oldest = memory.store("Rent is due", project="home", tags=["tree"]).id
     memory.store("The port is 80", key="port")
     memory.clock.advance(hours=1)

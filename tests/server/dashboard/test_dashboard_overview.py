@@ -18,7 +18,7 @@ from cortex import requests as r
 from cortex.base import times
 from cortex.memory.ops.review.files import ReviewFiles
 from cortex.memory.ops.review.model import ListReview
-from cortex.server.dashboard import slow_query_cache
+from cortex.server.dashboard import request
 from cortex.sessions.activity.shown import has_complete_record
 from embedders import MemoryFactory
 from memory_harness import Memory
@@ -114,7 +114,7 @@ def test_a_preview_does_not_stop_the_automatic_votes_of_the_keys_agent(memory: M
 
 
 def test_fact_forgotten_elsewhere_leaves_the_overview_cache(visitor: Visitor, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 10**9)
     fact = visitor.memory.store("Salaries are paid on the 25th")
     assert "Salaries" in read_panel(visitor.get("/").text, "briefing")
 
@@ -139,7 +139,7 @@ def test_overview_counts_pending_review_items(visitor: Visitor) -> None:
 def test_the_queue_is_counted_again_only_after_a_change_or_a_minute(
     visitor: Visitor, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 0)
     memory = visitor.memory
     memory.store("Salaries are paid on the 25th")
     memory.call(r.Reindex())
@@ -153,7 +153,7 @@ def test_the_queue_is_counted_again_only_after_a_change_or_a_minute(
         memory.store("Parcels take nine days")
         assert "See 2 optional items" in read_panel(visitor.get("/").text, "waiting")
         read.reset_mock()
-        monkeypatch.setattr(slow_query_cache, "UNCHANGED_SECONDS", 0)
+        monkeypatch.setattr(request, "UNCHANGED_SECONDS", 0)
         visitor.get("/")
         assert read.called
 

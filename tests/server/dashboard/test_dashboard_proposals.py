@@ -8,7 +8,7 @@ from test_dashboard_pages import HOSTILE, check_escaped
 
 from cortex import requests as r
 from cortex.server.authentication import Authenticator
-from cortex.server.dashboard.word_diff import compare_words
+from cortex.server.dashboard.review_page import compare_words
 from memory_harness import Memory
 
 PROPOSALS = "/review?kind=unconfirmed"

@@ -13,11 +13,11 @@ from tests.server.test_sent_record import call_hosted
 import cortex
 from cortex import requests as r
 from cortex.base import times
-from cortex.server.dashboard import slow_query_cache
-from cortex.server.headers import HOOK
+from cortex.server.dashboard import request
+from cortex.server.request_info import HOOK
 from cortex.sessions.activity.events import FactRef, RecordedEvent
 from cortex.sessions.activity.record import ActivityRecord
-from cortex.sessions.ops.activity import remote_sessions
+from cortex.sessions.ops.activity import usage
 from memory_harness import Memory
 from nodes import run_server
 from web import Web
@@ -27,7 +27,7 @@ RULE = "Invoices are sent on the 3rd"
 
 @pytest.fixture
 def fact(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> str:
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 0)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 0)
     memory.clock.set(times.now())
     return memory.store(RULE).id
 
@@ -140,7 +140,7 @@ def test_replies_without_a_session_have_no_story(memory: Memory, visitor: Visito
 def test_large_record_gives_recent_sessions_and_all_recipients(
     memory: Memory, visitor: Visitor, fact: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(remote_sessions, "RECENT_BYTES", 1)
+    monkeypatch.setattr(usage, "RECENT_BYTES", 1)
     send(memory, fact, "cy", "0000000a", hours_ago=48)  # Each day has a file of its own.
     send(memory, fact, "dee", "0000000b")
 

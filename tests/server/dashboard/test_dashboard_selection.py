@@ -15,7 +15,7 @@ from cortex.base.user_projects import make_user_project
 from cortex.memory.gate import browsing
 from cortex.memory.model import GIT_META_KEY
 from cortex.memory.ops.users.requests import StoreUserFact
-from cortex.server.dashboard import search_page, slow_query_cache
+from cortex.server.dashboard import request, search_page
 from memory_harness import Memory
 
 MARIA = make_user_project("maria")
@@ -24,7 +24,7 @@ MARIA = make_user_project("maria")
 @pytest.fixture
 def shop(memory: Memory, monkeypatch: pytest.MonkeyPatch) -> Memory:
     """A memory with one fact of the team, and the users of two applications."""
-    monkeypatch.setattr(slow_query_cache, "REUSE_FACTOR", 10**9)
+    monkeypatch.setattr(request, "REUSE_FACTOR", 10**9)
     memory.store("Sesame is on shelf nine", project="users/manual")
     memory.call(StoreUserFact(user="maria", content="Is allergic to sesame"))
     memory.call(StoreUserFact(user="tom", prefix="bakery", content="Is allergic to sesame too"))

@@ -14,8 +14,7 @@ from cortex.memory.ops.erasure import commands
 from cortex.memory.ops.users import requests
 from cortex.server.dashboard import user_page
 from cortex.server.observe import traces
-from cortex.server.observe.access_log import AccessLog
-from cortex.server.observe.middleware import RequestObserver
+from cortex.server.observe.middleware import AccessLog, RequestObserver
 from cortex.server.rest.metrics import encode_metrics
 from memory_harness import Memory
 

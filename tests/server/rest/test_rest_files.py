@@ -20,7 +20,7 @@ from cortex.mcp.output.json_schema import build_request_schema
 from cortex.ops import file_fields
 from cortex.ops.file_fields import FileField
 from cortex.ops.operation import Operation
-from cortex.server.rest import file_requests, temp_folders, uploads
+from cortex.server.rest import file_requests
 from web import Web
 
 NAMING = [
@@ -143,9 +143,9 @@ def test_a_single_file_comes_back_as_it_is_and_several_as_parts(web: Web, tempor
 
 
 def test_files_are_bounded_in_number_and_size(web: Web, monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
-    monkeypatch.setattr(uploads, "HTTP_PARTS_MAX", 2)
+    monkeypatch.setattr(file_requests, "HTTP_PARTS_MAX", 2)
     many = web.ask("POST", "/v1/import", files=[("paths", (f"{number}.md", NOTES)) for number in range(3)])
-    monkeypatch.setattr(uploads, "HTTP_FILES_BYTES_MAX", 1_000)
+    monkeypatch.setattr(file_requests, "HTTP_FILES_BYTES_MAX", 1_000)
     large = web.ask("POST", "/v1/import", files=[("paths", ("a.md", b"x" * 1_000))])
     monkeypatch.setattr(file_requests, "HTTP_CARRYING_MAX", 0)
     busy = web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])
@@ -321,7 +321,7 @@ def test_only_abandoned_upload_folders_are_removed(web: Web, temporary: Path) ->
         (folder / "notes.md").write_bytes(NOTES)
     link.symlink_to(elsewhere)
 
-    with temp_folders.create_private_folder() as used:
+    with file_requests.create_private_folder() as used:
         for folder in (left, used):
             os.utime(folder, (0, 0))
         web.ask("POST", "/v1/import", files=[("paths", ("a.md", NOTES))])

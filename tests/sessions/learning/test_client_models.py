@@ -29,7 +29,7 @@ from tests.sessions.learning.transcript_files import write_transcript
 
 from cortex import settings
 from cortex.base import token_count
-from cortex.base.providers.causes import ProviderError
+from cortex.base.providers.retries import ProviderError
 from cortex.errors import CortexError
 from cortex.integrations import launcher
 from cortex.sessions.learned.daily import ModelRoute

@@ -31,7 +31,7 @@ from cortex.ops import consistency
 from cortex.ops import journal as local_journal
 from cortex.ops.permissions import EVERYTHING
 from cortex.server.authentication import Authenticator
-from cortex.server.observe.access_log import AccessLog
+from cortex.server.observe.middleware import AccessLog
 from cortex.sync.consensus import etcd_log, housekeeping, journal, reports
 from cortex.sync.consensus.batches import CommandBatch
 from cortex.sync.consensus.position import OrderPosition, read_position

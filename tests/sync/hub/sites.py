@@ -25,8 +25,7 @@ from cortex.memory.model import StoredFact
 from cortex.memory.ops.facts.write import StoreFact
 from cortex.ops.operation import Request
 from cortex.server.authentication import Authenticator
-from cortex.server.observe.access_log import AccessLog
-from cortex.server.observe.middleware import RequestObserver
+from cortex.server.observe.middleware import AccessLog, RequestObserver
 from cortex.server.rest.app import Rest
 from cortex.sync.ops.hub.hub import HubSynced, SetHub, SyncHub
 from cortex.trust.ops.people.api_keys import CreateKey

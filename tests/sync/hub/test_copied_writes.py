@@ -7,7 +7,7 @@ import pytest
 from sites import wait_for
 
 from cortex.requests import RetractFact
-from cortex.sync.rounds import member_loop
+from cortex.sync.rounds import loop as rounds_loop
 from cortex.sync.rounds.peer import Peer
 
 
@@ -18,7 +18,7 @@ def silent_peer():
 
 
 def connect(site, *peers):
-    loop = member_loop.MemberLoop(site.app.context, "first", lambda: peers)
+    loop = rounds_loop.MemberLoop(site.app.context, "first", lambda: peers)
     site.app.context.sync.attach(loop)
     loop.start()
     wait_for(lambda: len(loop.list_peer_states()) == len(peers))
@@ -26,7 +26,7 @@ def connect(site, *peers):
 
 
 def test_a_peer_has_each_acknowledged_change(sites, silent_peer, monkeypatch):
-    monkeypatch.setattr(member_loop, "COPY_SECONDS", 120)
+    monkeypatch.setattr(rounds_loop, "COPY_SECONDS", 120)
     second = sites("second").serve()
     first = connect(sites("first"), silent_peer, Peer("second", second.url, key=second.make_key(scopes=["admin"])))
 
@@ -38,10 +38,10 @@ def test_a_peer_has_each_acknowledged_change(sites, silent_peer, monkeypatch):
 
 
 def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkeypatch, caplog):
-    monkeypatch.setattr(member_loop, "COPY_SECONDS", 0.05)
+    monkeypatch.setattr(rounds_loop, "COPY_SECONDS", 0.05)
     first = connect(sites("first"), silent_peer)
-    monkeypatch.setattr(member_loop.logger, "handlers", [caplog.handler])
-    monkeypatch.setattr(member_loop.logger, "propagate", False)
+    monkeypatch.setattr(rounds_loop.logger, "handlers", [caplog.handler])
+    monkeypatch.setattr(rounds_loop.logger, "propagate", False)
 
     first.store("one")
     first.store("two")
@@ -51,16 +51,16 @@ def test_only_the_first_write_waits_for_a_silent_peer(sites, silent_peer, monkey
 
 
 def test_each_period_without_copies_is_logged_once(sites, monkeypatch, caplog):
-    monkeypatch.setattr(member_loop, "COPY_SECONDS", 120)
+    monkeypatch.setattr(rounds_loop, "COPY_SECONDS", 120)
     second = sites("second").serve()
     working = Peer("second", second.url, key=second.make_key(scopes=["admin"]))
     refusing = Peer("second", second.url, key="ctx_revoked")
     first = sites("first")
     peers = []
-    loop = member_loop.MemberLoop(first.app.context, "first", lambda: peers)
+    loop = rounds_loop.MemberLoop(first.app.context, "first", lambda: peers)
     first.app.context.sync.attach(loop)
-    monkeypatch.setattr(member_loop.logger, "handlers", [caplog.handler])
-    monkeypatch.setattr(member_loop.logger, "propagate", False)
+    monkeypatch.setattr(rounds_loop.logger, "handlers", [caplog.handler])
+    monkeypatch.setattr(rounds_loop.logger, "propagate", False)
 
     warnings = []
     for number, current in enumerate([[], [refusing], [refusing], [working], [refusing]]):

@@ -10,7 +10,7 @@ from tests.sessions.learning.test_dismissed import QUOTE, TEXT, back_up, find_fi
 
 from cortex.errors import CortexError, Unavailable
 from cortex.requests import ForgetFact, ImportFiles, ListFacts, UnsetHub
-from cortex.sync.ops.hub import forgotten_imports
+from cortex.sync.ops.hub import follow_ups
 
 
 @pytest.fixture
@@ -87,7 +87,7 @@ def test_hub_completes_a_pending_erasure_after_leaving_its_own_hub(sites, hub, l
     hub.call(ImportFiles(paths=[str(notes)]))
     hub.call(ForgetFact(id=hub.call(ListFacts()).facts[0].id))
     failure = Unavailable("the hub stopped")
-    with mock.patch.object(forgotten_imports, "hold_back", side_effect=failure), suppress(CortexError):
+    with mock.patch.object(follow_ups, "hold_back", side_effect=failure), suppress(CortexError):
         laptop.call(ImportFiles(paths=[str(notes)]))
         laptop.sync()
     assert len(hub.texts()) == 1

@@ -9,7 +9,7 @@ from cortex.memory.ops.erasure.commands import ERASE_BATCH_FACTS
 from cortex.memory.ops.facts import selection
 from cortex.memory.ops.facts.retract_many import RETRACT_BATCH_FACTS
 from cortex.memory.ops.facts.write import NewFact
-from cortex.sync.ops.hub.bulk_rules import FULL_BATCH_FACTS
+from cortex.sync.ops.hub.key_rules import FULL_BATCH_FACTS
 from cortex.sync.replication import outgoing
 
 

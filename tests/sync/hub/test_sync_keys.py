@@ -16,7 +16,7 @@ from cortex.errors import Forbidden, Unauthenticated
 from cortex.requests import ForgetFact, ImportFiles, ListProjects, RenameProject, RevokeKey, UnsetHub
 from cortex.server.rest import openapi
 from cortex.sync.ops.hub import compression
-from cortex.sync.rounds import device_log
+from cortex.sync.rounds import device
 
 HELLO = b'{"v":2,"node":"n","at":"2026-01-01T00:00:00.000000Z","have":{}}'
 
@@ -100,7 +100,7 @@ def test_another_key_extends_a_log_only_with_the_signature_of_its_origin(hub: Si
         return structs.replace(message, logs=[structs.replace(part, note=None) for part in message.logs])
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(device_log, "prepare_message", strip_notes)
+        patch.setattr(device, "prepare_message", strip_notes)
         with pytest.raises(Forbidden, match="not signed"):
             laptop.sync()
 

@@ -11,8 +11,7 @@ from msgspec import structs
 from cortex import settings
 from cortex.errors import Conflict, CortexError, Invalid, Unauthenticated
 from cortex.sync.membership import discovery
-from cortex.sync.membership.discovery import ListedNode, NodeReport, PeerList
-from cortex.sync.membership.forming import PeerSurvey, choose_issuer
+from cortex.sync.membership.discovery import ListedNode, NodeReport, PeerList, PeerSurvey, choose_issuer
 from cortex.sync.membership.roster import Roster, RosterEntry
 
 NODES = tuple(ListedNode(name, "127.0.0.1", port) for name, port in (("a", 1), ("b", 3), ("c", 5)))

@@ -20,7 +20,7 @@ from cortex.memory.ops.facts.commands import FactErased, FactRetracted, FactRevi
 from cortex.ops.journal import LocalJournal
 from cortex.sync.exchange import heads
 from cortex.sync.exchange.messages import LogRange, SyncMessage
-from cortex.sync.replication import erasures, intake, outgoing, validation
+from cortex.sync.replication import intake, outgoing, validation
 from cortex.trust.ops.verification import facts_log, runner
 
 START = "2027-01-15T08:00:00.000000Z"
@@ -136,7 +136,7 @@ class Replica:
         gained = 0
         while (ranges := other.offer(self)) and (taken := self.take(ranges).entries):
             gained += taken
-        return gained + self.write(erasures.adopt_orphans)
+        return gained + self.write(intake.adopt_orphans)
 
     def verify(self) -> list[str]:
         report, _ = facts_log.examine(

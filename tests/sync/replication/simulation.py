@@ -24,7 +24,7 @@ from cortex.memory.ops.facts.commands import ImportAdvanced
 from cortex.memory.ops.facts.copying import FactRestored
 from cortex.sync.exchange.messages import LogRange
 from cortex.sync.ops.cluster.conflicts import ConflictSettled, SettleConflict
-from cortex.sync.replication import erasures, rejoin
+from cortex.sync.replication import intake, rejoin
 
 STEPS = 45
 LONG_AGO = times.add_seconds(START, seconds=-2 * YEAR)
@@ -179,7 +179,7 @@ class World:
             return
         ranges = peer.offer(node, self.random.shuffle, entries_max=self.random.choice((2, 5, 100, 100)))
         if not ranges:
-            self.counts["adopted"] += node.write(erasures.adopt_orphans)
+            self.counts["adopted"] += node.write(intake.adopt_orphans)
             return
         fate = self.random.random()
         if fate < 0.8:

@@ -15,7 +15,7 @@ from cortex.db.database import Database
 from cortex.memory.changes import bulk_erase
 from cortex.memory.erasure import erasure
 from cortex.memory.ops.erasure import received
-from cortex.sync.ops.subscriptions import publisher, records, refresh, refresher
+from cortex.sync.ops.subscriptions import records, refresh, refresher
 from cortex.sync.subscriptions import copies
 from cortex.sync.subscriptions.publishing import PublishedProject
 
@@ -48,7 +48,7 @@ def add_kill(step: str, owner: object, name: str) -> None:
 
 if __name__ == "__main__":
     refresher.REFRESH_SECONDS = float(os.environ["REFRESH_SECONDS"])
-    publisher.REQUEST_SECONDS = 3_600  # so that a process that waits for a hanging publisher fails its test
+    refresh.REQUEST_SECONDS = 3_600  # so that a process that waits for a hanging publisher fails its test
     for each, target in (SUBSCRIBER_STEPS | PUBLISHER_STEPS).items():
         add_kill(each, *target)
     sys.exit(main())

@@ -17,7 +17,7 @@ from tests.sync.subscriptions.servers import BOOK
 from cortex import requests as r
 from cortex.errors import CortexError
 from cortex.ledger import checkpoint
-from cortex.sync.ops.subscriptions import publisher, refresh
+from cortex.sync.ops.subscriptions import refresh
 from cortex.sync.ops.subscriptions.operations import Subscribed
 from cortex.sync.subscriptions import feed
 
@@ -79,7 +79,7 @@ def test_slow_publisher_is_given_up(reader: Reader, fault: str) -> None:
     reader.mock.send = lambda _: SLOW_SENDERS[fault](reader.mock)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(publisher, "REQUEST_SECONDS", 0.1)
+        patch.setattr(refresh, "REQUEST_SECONDS", 0.1)
         reader.check_refusal("the source server did not answer within 0.1 s")
 
     reader.check_recovery()

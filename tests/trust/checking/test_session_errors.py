@@ -16,7 +16,7 @@ from tests.integrations.test_real_clients import install
 from tests.sessions.learning.transcript_files import CLIENTS, Line, append_lines, write_transcript
 
 from cortex import settings
-from cortex.cli.output.session_errors import render_session_errors
+from cortex.cli.output.checking import render_session_errors
 from cortex.cli.terminal import Screen
 from cortex.client.learning import open_target
 from cortex.sessions.keeping import keep_session

@@ -9,8 +9,8 @@ from cortex.base import limits
 from cortex.errors import Corrupt, Invalid
 from cortex.ledger import checkpoint
 from cortex.ledger.checkpoint import Checkpoint, Signer
-from cortex.trust.votes.receipts import promise
-from cortex.trust.votes.receipts.promise import Promise
+from cortex.trust.votes.receipts import receipt
+from cortex.trust.votes.receipts.receipt import Promise
 
 ORIGIN = "cortex/votes/0123456789abcdef/fedcba9876543210"
 OTHER = "cortex/votes/fedcba9876543210/0123456789abcdef"
@@ -19,7 +19,7 @@ STRANGER = Signer(ORIGIN, b"\x02" * 32)
 HASH = bytes(range(32))
 HASH_TEXT = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
 TEXT = f"cortex-promise/v1\n{ORIGIN}\n7\n{HASH_TEXT}\n"
-NOTE = promise.sign(ORIGIN, 7, HASH, SIGNER)
+NOTE = receipt.sign(ORIGIN, 7, HASH, SIGNER)
 
 
 def test_the_signed_text_is_the_documented_one() -> None:
@@ -32,10 +32,10 @@ def test_the_signed_text_is_the_documented_one() -> None:
 
 @given(st.integers(0, limits.SEQ_MAX), st.binary(min_size=32, max_size=32))
 def test_promise_round_trips(idx: int, leaf_hash: bytes) -> None:
-    note = promise.sign(ORIGIN, idx, leaf_hash, SIGNER)
+    note = receipt.sign(ORIGIN, idx, leaf_hash, SIGNER)
 
-    assert Promise(ORIGIN, idx, leaf_hash) == promise.parse(note) == promise.verify(note, [SIGNER.vkey], ORIGIN)
-    assert note == promise.sign(ORIGIN, idx, leaf_hash, SIGNER)
+    assert Promise(ORIGIN, idx, leaf_hash) == receipt.parse(note) == receipt.verify(note, [SIGNER.vkey], ORIGIN)
+    assert note == receipt.sign(ORIGIN, idx, leaf_hash, SIGNER)
 
 
 @given(st.integers(0, len(NOTE) - 1), st.sampled_from(["", "\n", "\r\n", " ", "0", "A", "\0", "=", "é"]), st.booleans())
@@ -45,7 +45,7 @@ def test_a_changed_promise_does_not_verify(place: int, letter: str, insert: bool
         return
 
     with pytest.raises(Corrupt):
-        promise.verify(changed, [SIGNER.vkey])
+        receipt.verify(changed, [SIGNER.vkey])
 
 
 @pytest.mark.parametrize(
@@ -72,7 +72,7 @@ def test_a_changed_promise_does_not_verify(place: int, letter: str, insert: bool
 def test_signed_text_in_another_format_is_refused(text: str) -> None:
     note = checkpoint.sign_text(text, SIGNER)
 
-    for reading in (promise.parse, lambda given: promise.verify(given, [SIGNER.vkey])):
+    for reading in (receipt.parse, lambda given: receipt.verify(given, [SIGNER.vkey])):
         with pytest.raises(Corrupt):
             reading(note)
 
@@ -80,7 +80,7 @@ def test_signed_text_in_another_format_is_refused(text: str) -> None:
 @given(st.text())
 def test_any_text_is_refused_as_damaged(text: str) -> None:
     with pytest.raises(Corrupt):
-        promise.parse(text)
+        receipt.parse(text)
 
 
 def test_a_promise_is_no_checkpoint() -> None:
@@ -90,16 +90,16 @@ def test_a_promise_is_no_checkpoint() -> None:
 
 def test_promise_needs_a_known_key() -> None:
     with pytest.raises(Corrupt, match="too few signatures by known keys: 0 of 1"):
-        promise.verify(NOTE, [STRANGER.vkey])
+        receipt.verify(NOTE, [STRANGER.vkey])
     with pytest.raises(Corrupt):
-        promise.verify(NOTE, [])
+        receipt.verify(NOTE, [])
 
-    assert promise.verify(NOTE, [STRANGER.vkey, SIGNER.vkey]).idx == 7
+    assert receipt.verify(NOTE, [STRANGER.vkey, SIGNER.vkey]).idx == 7
 
 
 def test_promise_with_an_unexpected_origin_is_refused() -> None:
     with pytest.raises(Corrupt, match=f"the promise belongs to {ORIGIN}, not to {OTHER}"):
-        promise.verify(NOTE, [SIGNER.vkey], OTHER)
+        receipt.verify(NOTE, [SIGNER.vkey], OTHER)
 
 
 @pytest.mark.parametrize(
@@ -118,8 +118,8 @@ def test_promise_with_an_unexpected_origin_is_refused() -> None:
 )
 def test_unparsable_promise_is_not_signed(origin: str, idx: int, leaf_hash: bytes) -> None:
     with pytest.raises(Invalid):
-        promise.sign(origin, idx, leaf_hash, SIGNER)
+        receipt.sign(origin, idx, leaf_hash, SIGNER)
 
 
 def test_the_last_index_can_be_promised() -> None:
-    assert promise.parse(promise.sign(ORIGIN, limits.SEQ_MAX, HASH, SIGNER)).idx == limits.SEQ_MAX
+    assert receipt.parse(receipt.sign(ORIGIN, limits.SEQ_MAX, HASH, SIGNER)).idx == limits.SEQ_MAX

@@ -7,7 +7,7 @@ import pytest
 from vote_kit import VoteLog, digest_of, fact_id
 
 from cortex.errors import ClockAhead, Conflict, KeyNotValid
-from cortex.trust.votes import events, tally, vote_weights
+from cortex.trust.votes import events, policy, tally
 from cortex.trust.votes.policy import LINEAR, WEIGHTED
 from cortex.trust.votes.tally import Sums
 
@@ -43,18 +43,17 @@ def settle(log: VoteLog, **later: float) -> None:
 
 def test_initial_weight_of_each_level() -> None:
     weights = [
-        vote_weights.compute_weight_e6(WEIGHTED, level, 0, 0)
-        for level in ("untrusted", "standard", "trusted", "revoked")
+        policy.compute_weight_e6(WEIGHTED, level, 0, 0) for level in ("untrusted", "standard", "trusted", "revoked")
     ]
 
     assert weights == [0, STANDARD, TRUSTED, 0]
 
 
 def test_reputation_stays_between_floor_and_ceiling() -> None:
-    best, worst = (vote_weights.compute_weight_e6(WEIGHTED, "standard", *told) for told in ((10**12, 0), (0, 10**12)))
+    best, worst = (policy.compute_weight_e6(WEIGHTED, "standard", *told) for told in ((10**12, 0), (0, 10**12)))
 
     assert [best, worst] == [MOST, 0]
-    assert [vote_weights.compute_reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))] == [
+    assert [policy.compute_reputation_e6(WEIGHTED, "trusted", *told) for told in ((10**12, 0), (0, 10**12))] == [
         950_000,
         50_000,
     ]
@@ -62,11 +61,11 @@ def test_reputation_stays_between_floor_and_ceiling() -> None:
 
 def test_an_untrusted_agent_is_one_deviation_below_its_mean() -> None:
     # Beta(1 + 9, 1): mean 10/11, deviation sqrt(10 / (121 * 12)) = .0829883; r = .8261026; odds 4.750517; ln = 1.558253
-    assert vote_weights.compute_weight_e6(WEIGHTED, "untrusted", 9_000_000, 0) == 1_558_253
+    assert policy.compute_weight_e6(WEIGHTED, "untrusted", 9_000_000, 0) == 1_558_253
 
 
 def test_evidence_fades_by_half_in_a_hundred_and_eighty_days() -> None:
-    left = [vote_weights.fade(1_000_000, days, 180) for days in (0, 1, 90, 180, 360, 100_000)]
+    left = [policy.fade(1_000_000, days, 180) for days in (0, 1, 90, 180, 360, 100_000)]
 
     # Rounded toward zero: what is left never adds up to more than there was.
     assert left == [1_000_000, 996_156, 707_106, 500_000, 250_000, 0]

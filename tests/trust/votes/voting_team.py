@@ -10,7 +10,7 @@ from tests.sync.hub.sites import Site
 
 from cortex.base import times
 from cortex.memory.gate.project_access import EVERYWHERE
-from cortex.server.headers import AGENT
+from cortex.server.request_info import AGENT
 from cortex.trust.admission import people, policy
 from cortex.trust.ops.agents.trust_level import AgentChange, Level, TrustAgent
 from cortex.trust.votes import vote_target

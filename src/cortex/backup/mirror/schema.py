@@ -2,8 +2,7 @@
 
 from typing import Any, NamedTuple
 
-from cortex.backup.mirror.protocol import SurrealConnection
-from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
+from cortex.backup.mirror.protocol import EDGE_TABLES, NODE_TABLES, SurrealConnection
 from cortex.errors import Conflict
 
 # Increase this number when the record format changes. Every mirror is then rebuilt.

@@ -1,24 +1,29 @@
 """A mirror session, which bundles the database, the workspaces, the manifest and the SurrealDB connection."""
 
+import re
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
-from typing import Protocol
+from pathlib import Path
+from typing import BinaryIO, Protocol
 
 import apsw
 
-from cortex.backup.mirror import fact_changes, fact_sync, old_engine, schema
+from cortex.backup.mirror import fact_changes, schema
 from cortex.backup.mirror.embedded import ENGINE_FOLDER, EmbeddedSurreal
+from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.manifest import MANIFEST_NAME, MirrorManifest
 from cortex.backup.mirror.pool import SurrealPool
-from cortex.backup.mirror.protocol import SurrealConnection
+from cortex.backup.mirror.protocol import MirrorRecord, SurrealConnection
+from cortex.backup.mirror.schema import OWN_MARK
 from cortex.backup.mirror.writer import MirrorWriter
 from cortex.base import times
 from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import translate
-from cortex.errors import CortexError, Unavailable
+from cortex.errors import Conflict, CortexError, Unavailable
 from cortex.parts import PartSlot
 from cortex.settings import Settings
 
@@ -26,6 +31,18 @@ LAST_ERROR = "last error"
 SYNCED_AT = "synced at"
 
 _PAGES_KIB = 2_000
+
+PAGE_OWNERS = 250
+PAGE_CHARS = 1 << 20
+
+# The folder of the engine's log. SurrealDB 3 has none of this name.
+_LOG_FOLDER = "clog"
+# A number in the header of every log file.
+_LOG_MAGIC = bytes.fromhex("fb98f92d")
+# A record starts with a checksum, a version, a transaction id and a time.
+_RECORD_PREFIX_BYTES = 22
+# The key of a table, function, user or similar definition. Namespaces and databases hold no data of their own.
+_DEFINITION_KEY = re.compile(rb"/(?:\*[^\0]*\0){0,2}!(?!ns|db)")
 
 
 class MirrorSource(Protocol):
@@ -57,7 +74,7 @@ class MirrorSession:
     def sync_facts(self) -> Iterator[str]:
         if is_outdated(self.settings):
             self.writer.require_same_database()
-            old_engine.delete_old_files(self.settings.mirror_folder / ENGINE_FOLDER)
+            _delete_old_files(self.settings.mirror_folder / ENGINE_FOLDER)
             self.writer.reset()
             self.notes.append("The mirror was in SurrealDB 2's format, so it is being rebuilt.")
         if not self.writer.matches_mirror():
@@ -65,10 +82,10 @@ class MirrorSession:
                 self.notes.append("SurrealDB does not match the last sync, so the mirror is being rebuilt.")
             self.writer.reset()
         started_at = times.now()
-        self.notes += fact_sync.queue_changes(self.memory, self.manifest)
-        while fact_sync.send_facts(self.memory, self.writer):
+        self.notes += queue_changes(self.memory, self.manifest)
+        while _send_facts(self.memory, self.writer):
             yield fact_changes.FACTS
-        while fact_sync.send_entities(self.memory, self.writer):
+        while _send_entities(self.memory, self.writer):
             yield fact_changes.ENTITIES
         self.manifest.write_state(SYNCED_AT, started_at)
         self.manifest.delete_state(LAST_ERROR)
@@ -84,7 +101,7 @@ class MirrorSession:
         settings = self.settings
         if isinstance(connection, EmbeddedSurreal):
             if is_outdated(settings):
-                old_engine.delete_old_files(connection.folder)
+                _delete_old_files(connection.folder)
             schema.read_head(connection)  # Raises if another application's tables use the mirror's names.
             if schema.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):
                 self.notes.append(
@@ -103,7 +120,7 @@ def is_embedded(settings: Settings) -> bool:
 
 def is_outdated(settings: Settings) -> bool:
     """Check whether the mirror is embedded, and in a format that the engine can no longer open."""
-    return is_embedded(settings) and old_engine.has_old_files(settings.mirror_folder / ENGINE_FOLDER)
+    return is_embedded(settings) and _has_old_files(settings.mirror_folder / ENGINE_FOLDER)
 
 
 def make_connection(settings: Settings) -> SurrealConnection:
@@ -139,3 +156,107 @@ def lock_session(settings: Settings) -> Iterator[MirrorSession]:
         except CortexError as error:
             session.manifest.write_state(LAST_ERROR, str(error))
             raise
+
+
+# Syncing of facts and entities to the mirror. Changes are queued in the manifest and sent one page at a time. No read
+# transaction stays open while waiting for SurrealDB, because it would block WAL checkpoints and `cortex forget`.
+
+
+def queue_changes(memory: Tx, manifest: MirrorManifest) -> list[str]:
+    """Queue the facts that changed since the last call, and return notes for the user."""
+    before = manifest.read_state(FACTS, MemoryPosition)
+    with memory, manifest.db:
+        now = fact_changes.read_position(memory)
+        if now == before:
+            return []
+        manifest.write_state(FACTS, now)
+        manifest.enqueue(FACTS, fact_changes.list_changed_facts(memory, manifest, before, now))
+        if before is None or fact_changes.is_continuation(memory, before, now):
+            return []
+    return ["The database was restored or reindexed, so all facts are compared."]
+
+
+def _send_facts(memory: Tx, writer: MirrorWriter) -> bool:
+    """Send one page of queued facts, and queue their entities. Return False if the queue was empty."""
+    manifest = writer.manifest
+    with memory:
+        page = _read_page(memory, manifest.list_queued(FACTS, PAGE_OWNERS))
+        summaries = [summary for fact_id in page for summary in fact_changes.read_summaries(memory, fact_id)]
+    records = [record for own in page.values() for record in own]
+    old_keys = manifest.list_keys(FACTS, page)
+    entities = manifest.list_targets(old_keys) | {record.fields["out"] for record in records if "out" in record.fields}
+    manifest.enqueue(ENTITIES, (entity.encode() for entity in entities))
+    writer.replace(FACTS, old_keys, records)
+    with manifest.db:
+        manifest.db.executemany("DELETE FROM mark WHERE fact = ?", [(fact_id,) for fact_id in page])
+        manifest.db.executemany("INSERT INTO mark VALUES (?, ?)", summaries)
+        manifest.dequeue(FACTS, page)
+    return bool(page)
+
+
+def _send_entities(memory: Tx, writer: MirrorWriter) -> bool:
+    """Send one page of queued entities. Return False if the queue was empty."""
+    page = writer.manifest.list_queued(ENTITIES, PAGE_OWNERS)
+    with memory:
+        records = [record for key in page for record in fact_changes.read_entity(memory, key)]
+    writer.replace(ENTITIES, writer.manifest.list_keys(ENTITIES, page), records)
+    writer.manifest.dequeue(ENTITIES, page)
+    return bool(page)
+
+
+def _read_page(tx: Tx, fact_ids: list[str]) -> dict[str, list[MirrorRecord]]:
+    page = {}
+    chars = 0
+    for fact_id in fact_ids:
+        page[fact_id] = fact_changes.read_fact(tx, fact_id)
+        chars += sum(len(record.fields.get("content", "")) for record in page[fact_id])
+        if chars >= PAGE_CHARS:
+            break
+    return page
+
+
+def _has_old_files(folder: Path) -> bool:
+    return (folder / _LOG_FOLDER).is_dir()
+
+
+def _delete_old_files(folder: Path) -> None:
+    """Delete the old engine's files. Raises Conflict if they may hold anything but a mirror."""
+    if not _holds_only_mirror(folder / _LOG_FOLDER):
+        raise Conflict(
+            f"cannot replace {folder}: it is in SurrealDB 2's format, and may hold data that Cortex did not create",
+            "export your own data with SurrealDB 2, then delete that folder and run `cortex mirror sync`",
+        )
+    if (folder / "manifest").exists():
+        shutil.rmtree(folder / "manifest")
+    shutil.rmtree(folder / _LOG_FOLDER)  # The log goes last, so that the next sync finishes an interrupted deletion.
+
+
+def _holds_only_mirror(log_folder: Path) -> bool:
+    foreign_keys = set()
+    for path in sorted(log_folder.iterdir()):
+        with path.open("rb") as log:
+            if _LOG_MAGIC not in _read_field(log, 4):
+                return False
+            for key, value in _read_definitions(log):
+                if value and OWN_MARK.encode() not in value:
+                    foreign_keys.add(key)
+                else:
+                    foreign_keys.discard(key)
+    return not foreign_keys
+
+
+def _read_definitions(log: BinaryIO) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the key and the value of each change to a definition. A removal has an empty value."""
+    while log.read(_RECORD_PREFIX_BYTES):
+        _read_field(log, 2)  # metadata
+        key = _read_field(log, 4)
+        value = _read_field(log, 4)
+        if _DEFINITION_KEY.match(key):
+            yield key, value
+
+
+def _read_field(log: BinaryIO, length_bytes: int) -> bytes:
+    """Read a field that starts with its length. It is empty if a crash has cut the log short."""
+    length = int.from_bytes(log.read(length_bytes))
+    field = log.read(length)
+    return field if len(field) == length else b""

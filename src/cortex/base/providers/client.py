@@ -9,8 +9,7 @@ from functools import partial
 import msgspec
 from msgspec import Struct
 
-from cortex.base.providers.causes import Cause, ProviderError, ProviderLabel, identify_cause
-from cortex.base.providers.retries import RetryPolicy
+from cortex.base.providers.retries import Cause, ProviderError, ProviderLabel, RetryPolicy, identify_cause
 from cortex.base.system import http_post
 from cortex.base.system.http_post import HttpFailure, HttpReply
 from cortex.errors import Invalid

@@ -8,13 +8,14 @@ page that repeats one word, and it depends on an HTTP client.
 """
 
 import binascii
+import functools
 import re
 from collections.abc import Callable, Iterable, Iterator
 
-from cortex.base.sensitive import connection_strings, password_sentences, password_syntax, password_words, secret_values
+from cortex.base.sensitive import password_sentences, password_syntax, password_words, secret_values
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.base.sensitive.match import Match, find_exhaustively, is_note
-from cortex.base.sensitive.token_formats import get_token_pattern, identify_token
+from cortex.base.sensitive.password_words import ORDINARY_WORDS
 
 _WORD_CHARS_MIN = 20
 # Longer runs of characters are data, such as an image.
@@ -139,6 +140,91 @@ _NODE_ID = compile_lazily(r"[A-Z]{1,8}_(?:k[gw]|l[AQ])D[NOP]")
 # A readable label before binary data, as in `cursor:v2:…`.
 _LABELLED_DATA = compile_lazily(r"[a-z]{4,}:v[0-9]:")
 
+_NEIGHBOUR_CHARS_MAX = 120
+
+# People leave `@`, `#`, `?` and `/` unescaped in passwords. A port followed by a path is not a password.
+_URL = compile_lazily(
+    r"://(?P<user>[^\s:/?#\"'<>\[]{0,128}+):(?![0-9]{0,5}[/?#,]|(?:port|[$%{][^\s/@]{1,32})/)"
+    r"(?P<password>(?:[^\s@\"'<>:]|:(?!//)){1,256}+(?:@[^\s@/?,;\"'<>]{0,64}+(?=@)){0,3}+)@[\w\[]"
+)
+_ORACLE = compile_lazily(
+    r"(?:jdbc:oracle:\w{3,4}:|(?:sqlplus|expdp|impdp) (?:-\w )?)(?P<user>\w{1,64}+)/(?P<password>[^\s@]{3,128}+)@"
+)
+_WITHOUT_SCHEME = compile_lazily(
+    r"(?<![^\s\"'`=(])(?!mailto:|sips?:)(?P<user>[\w.-]{1,64}+):(?P<password>[^\s:/@\"'`]{3,128}+)"
+    r"@(?!sha[0-9])[\w.-]{1,128}+:[0-9]{2,5}\b"
+)
+# The key=value pairs of ODBC, ADO.NET, JDBC and libpq.
+_PASSWORD_PAIR = compile_lazily(
+    r"(?:password|pwd)=(?:(?<=pwd=)\{(?P<braced>[^{}\n\"]{4,128}+)\}|'(?P<quoted>[^'\n]{4,128}+)'"
+    r"|(?P<plain>(?:[^\s;&,\"'`\\]|[&,](?![\w.]{1,32}=|\s)){4,128}+))"
+)
+# Any other key=value pair in a connection string. Keyword arguments in code use commas, so they do not match.
+_OTHER_PAIR = compile_lazily(
+    r"\b(?:server|host|data source|database|dbname|uid|user(?: id|name)?)=[^\s;&,()]{1,64}+(?:[;&]| \w{1,16}=)"
+    r"|:[0-9]{4,5},password="
+)
+
+# The time is linear for any input: a match starts only at the beginning of a run of letters, digits, dashes and `_`,
+# and repeats are possessive.
+_FORMS: tuple[tuple[str, str], ...] = (
+    ("AWS access key", r"(?:AKIA|ASIA|ABIA|ACCA)[A-Z2-7]{16}"),
+    ("GitHub token", r"gh[opsur]_[A-Za-z0-9]{36,}+|github_pat_\w{40,}+"),
+    ("GitLab token", r"gl(?:pat|ptt|dt|rt|cbt|soat|ft|oas|imt|agent|ffct)-[\w-]{20,}+"),
+    ("Google API key", r"AIza[\w-]{35}"),
+    ("Google OAuth credential", r"GOCSPX-[\w-]{20,}+|ya29\.[\w-]{20,}+"),
+    ("Slack token", r"xox[a-z]-[\w-]{20,}+|xapp-[\w-]{20,}+"),
+    ("Slack webhook", r"hooks\.slack\.com/(?:services|workflows|triggers)/\w{8,}+/\w{8,}+/\w{16,}+"),
+    ("Discord webhook", r"discord(?:app)?\.com/api/webhooks/[0-9]{16,}+/[\w-]{40,}+"),
+    ("Discord token", r"[MNO][\w-]{22,28}+\.[\w-]{6}\.[\w-]{27,}+"),
+    ("Stripe key", r"[rs]k_(?:live|test|org)_\w{16,}+|whsec_[\w+/=-]{24,}+"),
+    ("Anthropic key", r"sk-ant-[\w-]{20,}+"),
+    ("OpenAI key", r"sk-(?:proj|svcacct|admin|None)-[\w-]{20,}+|sk-[A-Za-z0-9]{32,}+"),
+    ("OpenRouter key", r"sk-or-v1-[0-9a-f]{64}"),
+    ("SendGrid key", r"SG\.[\w-]{16,32}+\.[\w-]{32,}+"),
+    ("Twilio key", r"SK[0-9a-f]{32}"),
+    ("Mailgun key", r"key-[0-9a-f]{32}"),
+    ("Mailchimp key", r"[0-9a-f]{32}-us[0-9]{1,2}"),
+    ("npm token", r"npm_[A-Za-z0-9]{36}"),
+    ("PyPI token", r"pypi-AgE[\w-]{50,}+"),
+    ("RubyGems key", r"rubygems_[0-9a-f]{48}"),
+    ("Docker token", r"dckr_(?:pat|oat)_[\w-]{24,}+"),
+    ("Hugging Face token", r"(?:hf|api_org)_[A-Za-z]{34}"),
+    ("DigitalOcean token", r"do[opr]_v1_[0-9a-f]{64}"),
+    ("Shopify token", r"shp(?:at|ca|pa|ss|tka)_[0-9a-fA-F]{32}"),
+    ("Square token", r"sq0(?:atp|csp|idp)-[\w-]{22,}+|EAAA[\w-]{60}"),
+    ("Databricks token", r"dapi[0-9a-f]{32}"),
+    ("Heroku key", r"HRKU-[\w-]{36,}+"),
+    ("Atlassian token", r"AT(?:ATT|CTT|BB)[\w-]{24,}+"),
+    ("Notion token", r"ntn_[A-Za-z0-9]{40,}+|secret_[A-Za-z0-9]{43}"),
+    ("Linear key", r"lin_(?:api|oauth)_[A-Za-z0-9]{40,}+"),
+    ("New Relic key", r"NRAK-[A-Z0-9]{27}"),
+    ("Grafana token", r"gl(?:sa|c)_[\w+/=-]{32,}+"),
+    ("Sentry token", r"sntr(?:ys|yu)_[\w+/=-]{40,}+"),
+    ("Vault token", r"hv[bsr]\.[\w-]{24,}+"),
+    ("Doppler token", r"dp\.(?:pt|st|ct|sa|scim|audit)\.[\w.-]{40,}+"),
+    ("Postman key", r"PMAK-[0-9a-f]{24}-[0-9a-f]{34}"),
+    ("Supabase key", r"sb(?:p|_secret)_[\w-]{28,}+"),
+    ("Groq key", r"gsk_[A-Za-z0-9]{40,}+"),
+    ("xAI key", r"xai-[A-Za-z0-9]{60,}+"),
+    ("Replicate token", r"r8_[A-Za-z0-9]{37}"),
+    ("Perplexity key", r"pplx-[A-Za-z0-9]{40,}+"),
+    ("Telegram token", r"(?:bot)?[0-9]{8,10}:AA[\w-]{33}"),
+    ("Azure client secret", r"[\w~.-]{3}[0-9]Q~[\w~.-]{31,34}+"),
+    ("age key", r"AGE-SECRET-KEY-1[A-Z0-9]{58}"),
+    ("Airtable token", r"pat[A-Za-z0-9]{14}\.[0-9a-f]{64}"),
+    ("Figma token", r"figd_[\w-]{40,}+"),
+    ("Pulumi token", r"pul-[0-9a-f]{40}"),
+    ("Brevo key", r"xkeysib-[0-9a-f]{64}-[A-Za-z0-9]{16}"),
+    ("Alibaba Cloud key", r"LTAI[A-Za-z0-9]{12,26}+"),
+    ("1Password token", r"ops_eyJ[\w-]{100,}+"),
+    ("CircleCI token", r"CCI(?:PAT|PRJ)_[A-Za-z0-9]{22}_[0-9a-f]{40}"),
+    ("Azure shared access signature", r"sig=[A-Za-z0-9%]{43,}+(?<=%3[Dd])"),
+    ("Zapier webhook", r"hooks\.zapier\.com/hooks/catch/[0-9]{4,}+/\w{6,}+"),
+    ("Cortex API key", r"ctx_(?=[a-z0-9_-]{0,42}+[A-Z])[\w-]{43}"),
+    ("JSON web token", r"eyJ[\w-]{10,}+\.eyJ[\w-]{10,}+\.[\w-]{10,}+"),
+)
+
 
 def mentions_credential(text: str) -> bool:
     """Check whether a text has a name such as "password" or "API key", with or without a value."""
@@ -178,7 +264,7 @@ def _list_matches(text: str, *, skips_ids: bool = False) -> list[Match]:
     # The Turkish İ is the only capital whose lowercase form has two characters, which would shift all offsets.
     lowered = text.replace("İ", "i").lower()
     if "@" in text or "=" in text:
-        matches += connection_strings.find_passwords(text, lowered)
+        matches += find_passwords(text, lowered)
     if _contains_any(lowered, _NAME_PARTS):
         matches += _find_named_values(text, _list_names(text, lowered), _VALUE, skips_ids=skips_ids)
     if _KEY_RUN in words and _contains_any(lowered, password_words.KEY_STEMS) and _may_have_key(text, lowered):
@@ -204,7 +290,7 @@ def _find_in_word(text: str, start: int, end: int) -> Iterator[Match]:
     for token in get_token_pattern().finditer(text, start, end):
         # Skip placeholders such as `ghp_xxxxxxxx`, and the example keys in the AWS documentation.
         if len(set(token[0])) >= _DISTINCT_CHARS_MIN and "EXAMPLE" not in token[0]:
-            yield Match(identify_token(text, token.start()), *token.span())
+            yield Match(_identify_token(text, token.start()), *token.span())
     for candidate in _RUN().finditer(text, start, end):
         run = candidate["run"]
         if not run or len(run) > _RANDOM_CHARS_MAX or not _is_random(run):
@@ -349,3 +435,47 @@ def _decodes_to_text(run: str) -> bool:
         return data.translate(None, b"\0\t\r\n").decode().isprintable()
     except ValueError:
         return False
+
+
+# Passwords in connection strings. They are found by position, so all-letter and all-digit values count too.
+
+
+def find_passwords(text: str, lowered: str) -> Iterator[Match]:
+    if "@" in text:
+        for kind, pattern in (("password in a URL", _URL), ("password", _ORACLE), ("password", _WITHOUT_SCHEME)):
+            for login in pattern().finditer(text):
+                if login["password"] != login["user"] and _is_literal(login["password"]):
+                    yield Match(kind, *login.span("password"))
+    if "password=" in lowered or "pwd=" in lowered:
+        yield from _find_in_pairs(text, lowered)
+
+
+def _find_in_pairs(text: str, lowered: str) -> Iterator[Match]:
+    for pair in _PASSWORD_PAIR().finditer(lowered):
+        start, end = pair.span(pair.lastgroup or 0)
+        value = text[start:end]
+        if not _is_literal(value) or secret_values.is_code(value) or secret_values.is_variable(value):
+            continue
+        before = lowered[max(0, start - _NEIGHBOUR_CHARS_MAX) : start]
+        after = lowered[end : end + _NEIGHBOUR_CHARS_MAX]
+        # `user=postgres password=postgres` is a well-known default, but a password that is only repeated is none.
+        names = before.split(f"={value.lower()}")[:-1]
+        is_default = value.lower() in ORDINARY_WORDS or any(not name.endswith(("password", "pwd")) for name in names)
+        if not is_default and _OTHER_PAIR().search(before + after):
+            yield Match("password", start, end)
+
+
+def _is_literal(value: str) -> bool:
+    return len(value) >= 3 and value.lower() not in {"pass", "pwd"} and not secret_values.is_placeholder(value)
+
+
+@functools.cache
+def get_token_pattern() -> re.Pattern[str]:
+    """Return the pattern for all formats. It is compiled on first use, since that takes milliseconds."""
+    # The regex engine quickly skips branches that begin with a literal. Capturing groups would prevent that, so
+    # `_identify_token` finds the kind in a second pass. A letter after a backslash is an escape, not part of the token.
+    return re.compile(rf"(?<!(?<!\\)[\w-])(?:{'|'.join(form for _, form in _FORMS)})(?![\w-])", re.ASCII)
+
+
+def _identify_token(text: str, start: int) -> str:
+    return next(kind for kind, form in _FORMS if re.compile(rf"(?:{form})(?![\w-])", re.ASCII).match(text, start))

@@ -6,11 +6,10 @@ import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, AnyStr, BinaryIO
 
-from cortex.base.system.syncing import sync_handle
 from cortex.errors import Conflict, Invalid, Unavailable
 
 BOM = b"\xef\xbb\xbf"  # the byte order mark that some Windows programs write before a text
@@ -276,3 +275,14 @@ def _try_link(temporary: Path, target: Path) -> bool:
     except OSError:
         return False
     return True
+
+
+def sync_handle(handle: int) -> None:
+    """Sync an open file or folder. On macOS, `fsync` alone would leave the data in the drive's cache."""
+    if sys.platform == "darwin":
+        import fcntl  # Windows has none
+
+        with suppress(OSError):  # network and some other file systems lack it; `fsync` reports a real failure again
+            fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
+            return
+    os.fsync(handle)

@@ -15,12 +15,10 @@ from cortex.bench import figures, fixture
 from cortex.bench.applications import evidence, products
 from cortex.bench.applications.products import FOR_USER, MEM0, POSTGRES, BenchTurn, ChatProduct
 from cortex.bench.applications.suite import ApplicationsPlan, read_plan
-from cortex.bench.clock import Lap
-from cortex.bench.figures import Figure
-from cortex.bench.process_tree import ServerLap
+from cortex.bench.figures import Figure, Task
+from cortex.bench.process_tree import Lap, ServerLap
 from cortex.bench.retrieval import probes, scores
 from cortex.bench.retrieval.collection import Collection, Question
-from cortex.bench.task import Task
 from cortex.client import api
 from cortex.errors import Unavailable
 from cortex.memory.embed import choose

@@ -13,7 +13,7 @@ from cortex.bench.retrieval.collection import Collection, Question
 from cortex.client.api import SyncCortex
 from cortex.memory.index.full_text import STOP_WORDS
 from cortex.memory.model import Fact
-from cortex.memory.recall import chat_tokens
+from cortex.memory.recall import chat
 
 BUDGETS = (800, 2_000, 6_000)
 RECALL = "recall"
@@ -100,7 +100,7 @@ def _pack_whole(facts: Iterable[Fact], room: int) -> str:
     lines = []
     for fact in facts:
         line = f"\n- [{fact.valid_from[:10]}] {quote_lines(fact.content)}"
-        if (tokens := chat_tokens.estimate(line)) <= room:
+        if (tokens := chat.estimate(line)) <= room:
             lines.append(line)
             room -= tokens
     return "".join(lines)

@@ -19,11 +19,10 @@ from cortex.bench import figures, machine, probe_process, steps
 from cortex.bench.applications import conversations, products
 from cortex.bench.applications.suite import BENCH_APPLICATIONS_SECONDS, read_conversations
 from cortex.bench.applications.verdicts import GoldAnswer
-from cortex.bench.figures import Benchmark, Figure
+from cortex.bench.figures import Benchmark, Figure, Task
 from cortex.bench.retrieval import locomo
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.bench.steps import Options
-from cortex.bench.task import Task
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.errors import Invalid, Unavailable

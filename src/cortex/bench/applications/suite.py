@@ -13,13 +13,12 @@ from cortex.base.progress import Progress
 from cortex.bench import figures, machine, steps
 from cortex.bench.applications import products
 from cortex.bench.applications.products import ScratchDatabase
-from cortex.bench.figures import Benchmark, Figure, PeerProduct
+from cortex.bench.figures import Benchmark, Figure, PeerProduct, Task
 from cortex.bench.memory.peers import find_version
 from cortex.bench.retrieval import datasets, locomo, longmemeval
 from cortex.bench.retrieval.collection import Collection
 from cortex.bench.retrieval.suite import shorten_collection
 from cortex.bench.steps import Options, Step, StepCounter
-from cortex.bench.task import Task
 from cortex.errors import Invalid, Unavailable, advise_extra
 
 ITEMS_PER_USER = 20

@@ -3,6 +3,7 @@
 import dataclasses
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -18,8 +19,8 @@ from cortex.trust.votes import apply, events, policy
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import AdminRotated, Event, Genesis, LogRestored, PolicySet, Signed
 from cortex.trust.votes.log import Appended, Log
+from cortex.trust.votes.policy import UNIT
 from cortex.trust.votes.verification import replay_copy
-from cortex.trust.votes.vote_weights import UNIT
 
 # The attack levels, which say how much the attacker recomputes after an edit. EDIT recomputes nothing. REHASHED
 # recomputes everything that needs no key: weights, links, tree, batches, state and derived tables. The other levels
@@ -323,3 +324,33 @@ def _copy_table(source: Tx, tx: Tx, table: str) -> None:
     tx.execute(f"DELETE FROM {table}")
     for row in source.execute(f"SELECT * FROM {table}"):
         tx.execute(f"INSERT INTO {table} VALUES ({', '.join('?' * len(row))})", row)
+
+
+AttackStep = Callable[[Attacker], None]
+
+
+def _do_nothing(at: Attacker) -> None:
+    """Leave the database unchanged."""
+
+
+@dataclass(frozen=True)
+class Attack:
+    """One attack. `row` is its row number in the design's table of attacks, or a topic.
+
+    `run` is applied first. Then the attacker recomputes what its level allows, and `after` is applied. `bundle`
+    modifies the exported bundle. `crowded` attacks need a ledger with a complete vote batch and stored tree nodes.
+    `allowed` attacks are changes that no verifier has to detect.
+    """
+
+    row: str
+    name: str
+    run: AttackStep = _do_nothing
+    after: AttackStep = _do_nothing
+    levels: tuple[str, ...] = LEVELS
+    bundle: Callable[[Path], None] | None = None
+    crowded: bool = False
+    allowed: bool = False
+
+
+def make_sql_step(*statements: str) -> AttackStep:
+    return lambda at: at.edit(*statements)

@@ -10,12 +10,10 @@ import msgspec
 from cortex.base.progress import Progress, ignore_progress
 from cortex.bench import figures
 from cortex.bench.attacks import fixture, on_entries, on_history, on_tables, verifiers
-from cortex.bench.attacks.attack import Attack
-from cortex.bench.attacks.attacker import Attacker
+from cortex.bench.attacks.attacker import Attack, Attacker
 from cortex.bench.attacks.fixture import BuiltLedger
 from cortex.bench.attacks.verifiers import AttackFindings
-from cortex.bench.figures import AttackRow, Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import AttackRow, Figure, Task
 
 ATTACKS: tuple[Attack, ...] = (*on_entries.ATTACKS, *on_history.ATTACKS, *on_tables.ATTACKS)
 BY_NAME = MappingProxyType({attack.name: attack for attack in ATTACKS})

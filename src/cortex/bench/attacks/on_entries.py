@@ -4,8 +4,7 @@ from datetime import timedelta
 
 from cortex.base import times
 from cortex.bench.attacks import forgeries
-from cortex.bench.attacks.attack import Attack, AttackStep
-from cortex.bench.attacks.attacker import EDIT, Attacker
+from cortex.bench.attacks.attacker import EDIT, Attack, Attacker, AttackStep
 from cortex.bench.attacks.fixture import START
 
 _HEAVY = 5_000_000

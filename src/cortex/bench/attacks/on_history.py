@@ -9,8 +9,7 @@ from cortex.app import App
 from cortex.base import times
 from cortex.bench import fixture
 from cortex.bench.attacks import forgeries
-from cortex.bench.attacks.attack import Attack, AttackStep
-from cortex.bench.attacks.attacker import EDIT, LOG_KEY, REHASHED, WITNESS_KEYS, Attacker
+from cortex.bench.attacks.attacker import EDIT, LOG_KEY, REHASHED, WITNESS_KEYS, Attack, Attacker, AttackStep
 from cortex.trust.ops.votes.ballots import CastVote
 from cortex.trust.ops.votes.log import InitVoteLog
 from cortex.trust.votes.events import Signed

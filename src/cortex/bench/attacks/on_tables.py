@@ -2,8 +2,7 @@
 
 from pathlib import Path
 
-from cortex.bench.attacks.attack import Attack, AttackStep, make_sql_step
-from cortex.bench.attacks.attacker import EDIT, WITNESS_KEYS, Attacker
+from cortex.bench.attacks.attacker import EDIT, WITNESS_KEYS, Attack, Attacker, AttackStep, make_sql_step
 
 _EDIT_ONLY = (EDIT,)
 

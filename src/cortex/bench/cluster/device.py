@@ -7,9 +7,8 @@ from pathlib import Path
 from cortex.admin.database_file import ReadStatus
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, fixture
-from cortex.bench.figures import Figure, at_most, make_figure
+from cortex.bench.figures import Figure, Task, at_most, make_figure
 from cortex.bench.node import node_process
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.sync.ops.hub.hub import ReadHubStatus, SetHub
 from cortex.trust.ops.people.api_keys import CreateKey

@@ -9,8 +9,7 @@ from cortex.bench.cluster.linearizability import VoteCall
 from cortex.bench.cluster.local_cluster import LocalCluster, start_cluster
 from cortex.bench.cluster.local_node import wait_for
 from cortex.bench.cluster.workload import Workload
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Task
 
 _KILLS = 30
 _KILLS_QUICK = 1

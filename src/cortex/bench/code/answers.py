@@ -8,13 +8,14 @@ from pathlib import Path
 
 import msgspec
 
-from cortex.bench import figures
-from cortex.bench.clock import Lap
+from cortex import settings
+from cortex.base.system.daemon import launch
+from cortex.bench import figures, process_tree
 from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone_in, run_git
-from cortex.bench.code.worker_memory import WorkerGauge
-from cortex.bench.figures import Figure, Target, at_most, make_figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Target, Task, at_most, build_memory_figure, make_figure
+from cortex.bench.process_tree import Lap
 from cortex.code.answers.results import CallReport
+from cortex.code.worker.files import WorkerFiles
 from cortex.errors import Unavailable
 
 _PROMISED_FILES = 1_500
@@ -271,3 +272,25 @@ def _check_edit_is_shown(report: CallReport, function: SampledFunction) -> None:
     has_caller = report.omitted or any(caller.name == _NEW_CALLER for caller in report.callers or ())
     if not has_moved or (_write_new_caller(function) and not has_caller):
         raise Unavailable(f"the result for {function.address} does not reflect its edit")
+
+
+class WorkerGauge:
+    """Readings of one clone's worker. A peak covers the worker's whole life so far, unless it was restarted."""
+
+    def __init__(self, clone: ScratchClone) -> None:
+        self._files = WorkerFiles(clone.home / "code")
+        self._limit = at_most(settings.load(environ=clone.environ, cwd=clone.root).code_memory_mb)
+        self._pids: set[int] = set()
+
+    def read_peak(self, after: str) -> Figure:
+        greeted = launch.await_greeting(self._files.address, launch.limit_wait(self._files))
+        if greeted is None:
+            raise Unavailable(f"the code worker is not running after {after}")
+        connection, greeting = greeted
+        connection.close()
+        self._pids.add(greeting.pid)
+        peak_mib = process_tree.read_peak_mib(greeting.pid)
+        return build_memory_figure(f"worker's peak memory: after {after}", [peak_mib], self._limit)
+
+    def count_restarts(self) -> Figure:
+        return make_figure("worker restarts", "", [len(self._pids) - 1], at_most(0))

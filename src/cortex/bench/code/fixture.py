@@ -18,8 +18,7 @@ import msgspec
 from cortex.base.system import git_runner
 from cortex.base.system.python_command import build_python_command
 from cortex.bench.code.project import SEED, generate_project
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Task
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.code.languages.registry import WITH_EDGES, lower_file

@@ -12,9 +12,8 @@ import psutil
 
 from cortex.base.system.process_memory import measure_resident_mb
 from cortex.bench.code.fixture import CORTEX, ScratchClone, open_clone
-from cortex.bench.figures import Figure, at_most, make_figure
+from cortex.bench.figures import Figure, Task, at_most, make_figure
 from cortex.bench.mcp_client import HANDSHAKE, LINE_BYTES_MAX, send_message, send_request
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 _AGENTS = 3

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from types import FrameType
 
 from cortex.bench import probe_process, steps
-from cortex.bench.task import Task
+from cortex.bench.figures import Task
 from cortex.errors import Corrupt, Unavailable
 from cortex.settings import Settings
 from cortex.sync.etcd.program import find_etcd

@@ -7,7 +7,7 @@ import threading
 import msgspec
 
 from cortex.bench import probe_process
-from cortex.bench.task import Task
+from cortex.bench.figures import Task
 from cortex.errors import CortexError
 
 _START_CHARS = 40

@@ -5,8 +5,7 @@ from collections.abc import Mapping
 import msgspec
 
 from cortex.bench import figures
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Task
 from cortex.errors import Unavailable
 
 _GROWTH_MAX = 3

@@ -9,8 +9,7 @@ import msgspec
 from cortex.app import App
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Task
 from cortex.db.connect import query_integer
 from cortex.memory.ops.facts.write import StoreFact
 from cortex.trust.ops.ledger.ledger import VerifyLedger

@@ -11,9 +11,8 @@ from typing import Any
 import apsw
 
 from cortex.bench import fixture
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import store
-from cortex.bench.task import Task
 
 SYNC_MS = 1
 

@@ -21,6 +21,14 @@ _HINT = "docs/reference/accuracy.md describes the format of a story"
 type ClientName = Literal["claude-code", "codex"]
 _Text = Annotated[str, Meta(pattern=r"\S")]
 
+type AgentKind = Literal["noisy", "tidy", "silent"]
+AGENTS: tuple[AgentKind, ...] = ("noisy", "tidy", "silent")
+
+ORDER = "order.json"
+PLAYED = "played.json"
+ASKED = "asked.json"
+REVIEWED = "reviewed.json"
+
 
 class StoryStore(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A text that a noisy agent stores, and its labels."""
@@ -166,3 +174,33 @@ def _check_questions(story: Story) -> Iterator[tuple[str, str]]:
             if store.subject == question.subject and is_latest != has_marker(store.text, question.right):
                 fault = "latest version contains no" if is_latest else "outdated version contains a"
                 yield f"the {fault} `right` string: {store.text!r}", place
+
+
+class PlayOrder(Struct, frozen=True, kw_only=True):
+    """The story and agent for a run. If `may_fork` is false, every process starts a new interpreter."""
+
+    story: Story
+    agent: AgentKind
+    may_fork: bool = True
+
+
+class PlayRecord(Struct, frozen=True, kw_only=True):
+    """The result of a simulated month: fact labels by short id, and how many updates replaced an old fact."""
+
+    labels: dict[str, StoryStore]
+    replaced: int
+    embedder: str | None
+    problems: list[str]
+
+
+class HookTexts(Struct, frozen=True, kw_only=True):
+    """The hooks' output in the session for one question. `opened` has the text behind each pointer, by short id."""
+
+    at_start: str
+    at_prompt: str
+    opened: dict[str, str] = {}
+    problems: list[str] = []
+
+
+def read_order(folder: Path) -> PlayOrder:
+    return msgspec.json.decode((folder / ORDER).read_bytes(), type=PlayOrder)

@@ -3,9 +3,8 @@
 import time
 
 from cortex.bench import figures, fixture
-from cortex.bench.figures import Figure, Target
+from cortex.bench.figures import Figure, Target, Task
 from cortex.bench.node import node_process, rest
-from cortex.bench.task import Task
 
 _BOOTS = 7
 _BOOTS_QUICK = 1

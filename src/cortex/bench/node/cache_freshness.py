@@ -20,11 +20,10 @@ import msgspec
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import corpus, figures
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.node import http_load, node_files, node_process
 from cortex.bench.node.http_load import LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
-from cortex.bench.task import Task
 from cortex.memory.ops.facts.write import NewFact, StoreFacts
 
 FINDINGS_MAX = 100

@@ -4,11 +4,10 @@ import statistics
 
 from cortex.base import limits
 from cortex.bench import figures
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.node import open_load, turns
 from cortex.bench.node.open_load import TimedReply
 from cortex.bench.node.turns import LiveServer
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.server import server
 

@@ -11,12 +11,11 @@ from itertools import count, islice
 
 import msgspec
 
-from cortex.bench import clock, corpus, figures, fixture
-from cortex.bench.figures import Figure
-from cortex.bench.node import http_load, node_files, node_process, open_load, rates, rest
+from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench.figures import Figure, Task
+from cortex.bench.node import http_load, node_files, node_process, open_load, rest
 from cortex.bench.node.http_load import Framing, Load, LoadClient, LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 _INITIALIZE = {
@@ -46,18 +45,18 @@ def measure_network(task: Task) -> list[Figure]:
                 drive(0.1 if task.quick else 1)  # Warm up: the first request loads the SDK.
                 label = f"kept search through {name}, {clients} {'client' if clients == 1 else 'clients'}"
                 aims = targets if clients == rest.BUSY else {}
-                results += rates.measure_rounds(label, served.read_cpu_ms, drive, aims, quick=task.quick)
+                results += node_process.measure_rounds(label, served.read_cpu_ms, drive, aims, quick=task.quick)
         reply_file = task.path / "mcp-reply.json"
         reply_file.write_bytes(_fetch_reply(served, queries))
         drive = partial(_run_load_with_stores, served, queries, corpus.generate_facts(10_000, label="beside MCP"))
         label = f"kept search through MCP over HTTP with {_STORES_PER_SECOND} stores/s, {rest.BUSY} clients"
-        results += rates.measure_rounds(label, served.read_cpu_ms, drive, {}, quick=task.quick)
+        results += node_process.measure_rounds(label, served.read_cpu_ms, drive, {}, quick=task.quick)
     node_files.delete_database(path)
     with node_process.run_bare_server("bare_mcp_server", reply_file) as bare:
         drive = partial(_run_load, bare, _parse_http, _send_over_http, queries, rest.BUSY)
         drive(0.1 if task.quick else 1)
         label = f"constant result from the bare MCP SDK, {rest.BUSY} clients"
-        return results + rates.measure_rounds(label, bare.read_cpu_ms, drive, {}, quick=task.quick)
+        return results + node_process.measure_rounds(label, bare.read_cpu_ms, drive, {}, quick=task.quick)
 
 
 def measure_stdio(task: Task) -> list[Figure]:
@@ -65,9 +64,9 @@ def measure_stdio(task: Task) -> list[Figure]:
     with node_process.run_command(path, "mcp", "start", embedding=False) as process:
         queries = rest.list_distinct_queries(task.size, _QUESTIONS)
         asyncio.run(_run_over_pipes(process, _add_handshake(_generate_calls(queries)), 1))
-        return rates.measure_rounds(
+        return node_process.measure_rounds(
             "kept search through MCP over stdio, 1 client",
-            lambda: clock.read_cpu_ms(process.pid),
+            lambda: process_tree.read_cpu_ms(process.pid),
             lambda seconds: asyncio.run(_run_over_pipes(process, _generate_calls(queries), seconds)),
             {"rate": figures.at_least(1_200)},
             quick=task.quick,

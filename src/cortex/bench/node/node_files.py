@@ -9,8 +9,7 @@ from typing import Any
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import corpus, fixture
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Task
 from cortex.bench.votes.cast import list_fact_ids
 from cortex.db.connect import Tx, connect_reader, query_integer
 from cortex.errors import Unavailable

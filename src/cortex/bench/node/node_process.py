@@ -5,20 +5,34 @@ import re
 import subprocess
 import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
+from types import MappingProxyType
 from urllib.parse import urlsplit
 
 from cortex.base import limits
 from cortex.base.system.python_command import build_python_command
-from cortex.bench import clock, process_tree
+from cortex.bench import figures, process_tree
+from cortex.bench.figures import Figure, Target
 from cortex.bench.node import http_load, node_files
-from cortex.bench.node.http_load import LoadReply
+from cortex.bench.node.http_load import Load, LoadReply, Talk
 from cortex.errors import Unavailable
 
 _LOOKUPS = re.compile(r'cortex_cache_lookups_total\{[^}]*result="(\w+)"[^}]*\} ([\d.e+]+)')
+
+# The measures reported for every load, with their units. CPU is the server's CPU time per request. It is the only
+# measure that is unaffected by other load on the machine.
+LOAD_MEASURES = MappingProxyType({"rate": "/s", "p50": "ms", "p95": "ms", "p99": "ms", "CPU": "ms"})
+
+_ROUNDS = 3
+_ROUND_SECONDS = 2.0
+_ROUNDS_QUICK = 1
+_ROUND_SECONDS_QUICK = 0.1
+
+# A function that runs one round of load for the given number of seconds.
+Drive = Callable[[float], Load]
 
 
 @dataclass(frozen=True)
@@ -37,11 +51,11 @@ class ServedNode:
         return self.encode_request("OPTIONS", "/v1/search")
 
     def read_resident_mib(self) -> float | None:
-        return clock.read_resident_mib(self.pid)
+        return process_tree.read_resident_mib(self.pid)
 
     def read_cpu_ms(self) -> float | None:
         """Return the CPU time of the server and its workers."""
-        own_ms = clock.read_cpu_ms(self.pid)
+        own_ms = process_tree.read_cpu_ms(self.pid)
         return None if own_ms is None else own_ms + process_tree.read_background_cpu_ms(self.pid)
 
 
@@ -146,3 +160,41 @@ def measure_hit_share(node: ServedNode, *, since: Counter[str]) -> float:
     """Return the share of hits among the lookups after an earlier call of `read_cache_lookups`."""
     lookups = read_cache_lookups(node) - since
     return lookups["hit"] / max(1, lookups["hit"] + lookups["miss"])
+
+
+def measure_load(
+    name: str, node: ServedNode, talk: Callable[[], Talk], clients: int, targets: Mapping[str, Target], *, quick: bool
+) -> list[Figure]:
+
+    def drive(seconds: float) -> Load:
+        return http_load.drive(node.port, [talk() for _ in range(clients)], seconds)
+
+    label = f"{name}, {clients} {'client' if clients == 1 else 'clients'}"
+    return measure_rounds(label, node.read_cpu_ms, drive, targets, quick=quick)
+
+
+def measure_rounds(
+    name: str, used: Callable[[], float | None], drive: Drive, targets: Mapping[str, Target], *, quick: bool
+) -> list[Figure]:
+    """Run several rounds and return the medians. `used` returns the server's CPU time so far, in ms."""
+    rounds, seconds = (_ROUNDS_QUICK, _ROUND_SECONDS_QUICK) if quick else (_ROUNDS, _ROUND_SECONDS)
+    samples: dict[str, list[float]] = {measure: [] for measure in LOAD_MEASURES}
+    failed = 0
+    for _ in range(rounds):
+        before = used()
+        load = drive(seconds)
+        after = used()
+        failed += load.failed
+        if not load.times:
+            continue
+        samples["rate"].append(load.per_second)
+        for percent in (50, 95, 99):
+            samples[f"p{percent}"].append(load.percentile_ms(percent))
+        if before is not None and after is not None:
+            samples["CPU"].append((after - before) / len(load.times))
+    notes = {"rate": f"{failed} requests failed"} if failed else {}
+    return [
+        figures.make_figure(f"{name}: {measure}", unit, samples[measure], targets.get(measure), notes.get(measure, ""))
+        for measure, unit in LOAD_MEASURES.items()
+        if samples[measure]
+    ]

@@ -12,11 +12,10 @@ from urllib.parse import urlencode
 import msgspec
 
 from cortex.bench import corpus, figures, fixture
-from cortex.bench.figures import Figure, Target
-from cortex.bench.node import node_files, node_process, rates
+from cortex.bench.figures import Figure, Target, Task
+from cortex.bench.node import node_files, node_process
 from cortex.bench.node.http_load import LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 _CLIENTS = (1, 8, 32, 100)
@@ -42,7 +41,7 @@ def measure_searches(task: Task) -> list[Figure]:
         results = []
         for clients in list_client_counts(quick=task.quick):
             targets = {1: {"p99": figures.below(1)}, BUSY: expected}.get(clients, {})
-            results += rates.measure_load(
+            results += node_process.measure_load(
                 "kept search", served, lambda: repeat(requests), clients, targets, quick=task.quick
             )
         results += _measure_with_wrk(served, quick=task.quick)
@@ -53,7 +52,7 @@ def measure_searches(task: Task) -> list[Figure]:
         for request in requests:
             node_process.send_request(bare, request)
         name = "kept search on the bare server"
-        return results + rates.measure_load(name, bare, lambda: repeat(requests), BUSY, {}, quick=task.quick)
+        return results + node_process.measure_load(name, bare, lambda: repeat(requests), BUSY, {}, quick=task.quick)
 
 
 def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Mapping[str, Target]) -> list[Figure]:
@@ -61,7 +60,7 @@ def measure_new_searches(served: ServedNode, task: Task, name: str, expected: Ma
     results = []
     for clients in list_client_counts(quick=task.quick):
         targets = {1: {"p99": figures.below(50)}, BUSY: expected}.get(clients, {})
-        results += rates.measure_load(
+        results += node_process.measure_load(
             name, served, lambda: send_each_once(requests), clients, targets, quick=task.quick
         )
     return results
@@ -77,7 +76,7 @@ def measure_recall(task: Task) -> list[Figure]:
         for name, bodies in (("uncached recall of a project", plain), ("uncached recall by a query", by_query)):
             requests = (served.encode_request("POST", "/v1/recall", msgspec.json.encode(body)) for body in bodies)
             talk = partial(send_each_once, requests)
-            results += rates.measure_load(name, served, talk, 1, {"p50": figures.below(10)}, quick=task.quick)
+            results += node_process.measure_load(name, served, talk, 1, {"p50": figures.below(10)}, quick=task.quick)
     return results
 
 
@@ -126,7 +125,7 @@ def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], wher
     results = []
     for clients in list_client_counts(quick=quick):
         targets = expected if clients == BUSY else {}
-        results += rates.measure_load(
+        results += node_process.measure_load(
             f"store{where}", served, lambda: send_each_once(single), clients, targets, quick=quick
         )
     batches = (
@@ -135,7 +134,7 @@ def measure_store_rates(served: ServedNode, expected: Mapping[str, Target], wher
         )
         for batch in iter(lambda: list(islice(texts, BATCH)), [])
     )
-    return results + rates.measure_load(
+    return results + node_process.measure_load(
         f"batch of {BATCH}{where}", served, lambda: send_each_once(batches), 8, {}, quick=quick
     )
 

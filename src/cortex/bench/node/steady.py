@@ -9,10 +9,9 @@ from functools import partial
 from msgspec import structs
 
 from cortex.bench import figures, process_tree
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.node import node_process, open_load, turns
 from cortex.bench.node.turns import LiveServer
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 TARGET_RATE = 1_000

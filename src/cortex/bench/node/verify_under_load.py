@@ -4,11 +4,10 @@ import asyncio
 import time
 
 from cortex.bench import corpus, figures, fixture
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.node import http_load, node_files, node_process, rest
 from cortex.bench.node.http_load import Load, LoadReply, Talk
 from cortex.bench.node.node_process import ServedNode
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 
 _CLIENTS = 8

@@ -5,10 +5,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from cortex.bench.figures import Figure, make_share
+from cortex.bench.figures import Figure, Task, make_share
 from cortex.bench.notes.history import NoteBullet
 from cortex.bench.notes.suite import load_history
-from cortex.bench.task import Task
 from cortex.errors import Invalid
 from cortex.git.git_layout import find_git_folders
 from cortex.git.program import Git

@@ -14,12 +14,11 @@ from cortex import settings
 from cortex.app import App
 from cortex.base.ids import shorten_id
 from cortex.bench import figures
-from cortex.bench.figures import Figure, at_least, at_most, make_share
+from cortex.bench.figures import Figure, Task, at_least, at_most, make_share
 from cortex.bench.month.processes import SimulatedUser
 from cortex.bench.notes.history import NoteHistory
 from cortex.bench.notes.processes import CortexShell
 from cortex.bench.notes.suite import load_history
-from cortex.bench.task import Task
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.client.opening import open_routed_app

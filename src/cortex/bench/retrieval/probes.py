@@ -15,10 +15,9 @@ import msgspec
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import fixture
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.retrieval.collection import Collection, Document, Question, split_into_batches
 from cortex.bench.retrieval.scores import TOP_K, Answered
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.memory.ops.facts.write import NewFact, StoreFacts
 from cortex.memory.ops.search.embed import EmbedFacts

@@ -19,13 +19,12 @@ from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system import files
 from cortex.bench import fixture, machine
-from cortex.bench.figures import Machine
+from cortex.bench.figures import Machine, Task
 from cortex.bench.probe_process import measure
 from cortex.bench.retrieval import datasets, docstrings, locomo, longmemeval, probes, scores
 from cortex.bench.retrieval.collection import Collection, Intake, Question, decode_json
 from cortex.bench.retrieval.scores import Answered, Judged, Measures, Scores, SessionJudged, SessionScores
 from cortex.bench.steps import Options, StepCounter, make_temporary_folder
-from cortex.bench.task import Task
 from cortex.errors import Unavailable
 from cortex.memory.embed import choose
 from cortex.memory.search.search import Mode

@@ -16,12 +16,11 @@ from cortex import settings
 from cortex.base import ids, resident, token_count
 from cortex.base.system.git_runner import run_git
 from cortex.base.system.python_command import build_python_command
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.month import client, processes
 from cortex.bench.sessions import records, resident_launcher
 from cortex.bench.sessions.records import ReplayedLine, ReplayedPrompt, ReplayRecord
 from cortex.bench.sessions.timeline import HookCall, Timeline
-from cortex.bench.task import Task
 from cortex.db.connect import connect_reader
 from cortex.errors import Unavailable
 from cortex.hooks import error_log

@@ -9,9 +9,8 @@ from typing import Any
 
 import msgspec
 
-from cortex.bench.figures import Figure
+from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import peers
-from cortex.bench.task import Task
 from cortex.bench.votes import scenarios, simulation_suite
 from cortex.bench.votes.simulation import SimulatedRun
 from cortex.errors import Invalid, Unavailable, advise_extra

@@ -15,7 +15,7 @@ from cortex.bench.votes.scenarios import Scenario, Voting, World
 from cortex.db import migrate
 from cortex.db.connect import Tx
 from cortex.trust.votes import apply as rules
-from cortex.trust.votes import events, policy, verdicts, vote_weights
+from cortex.trust.votes import events, policy, verdicts
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import AgentRegistered, Ballot, Event, Genesis, PolicySet, Signed
 from cortex.trust.votes.log import Log
@@ -149,13 +149,11 @@ def _snapshot_reputations(tx: Tx, at_s: float) -> ReputationSnapshot:
     groups: dict[str, list[int]] = {}
     for row in rows:
         agent = verdicts.Agent(*row)
-        reputation = vote_weights.compute_reputation_e6(
+        reputation = policy.compute_reputation_e6(
             policy.WEIGHTED, agent.level, *verdicts.decay_evidence(agent, policy.WEIGHTED, day)
         )
         groups.setdefault(agent.name.partition("-")[0], []).append(reputation)
-    means = {
-        group: round(sum(reputation) / len(reputation) / vote_weights.UNIT, 6) for group, reputation in groups.items()
-    }
+    means = {group: round(sum(reputation) / len(reputation) / policy.UNIT, 6) for group, reputation in groups.items()}
     return ReputationSnapshot(day=round(at_s / _DAY_S, 3), means=means)
 
 

@@ -7,8 +7,7 @@ from types import MappingProxyType
 import msgspec
 
 from cortex.bench import figures
-from cortex.bench.figures import Figure, Target
-from cortex.bench.task import Task
+from cortex.bench.figures import Figure, Target, Task
 from cortex.bench.votes import scenarios, simulation
 from cortex.bench.votes.simulation import SimulatedRun, Verdicts
 

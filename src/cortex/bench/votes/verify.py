@@ -8,12 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from cortex.base.progress import ignore_progress
-from cortex.bench import clock, figures
-from cortex.bench.clock import Lap
-from cortex.bench.figures import Figure
-from cortex.bench.task import Task
+from cortex.bench import figures, process_tree
+from cortex.bench.figures import Figure, Task
+from cortex.bench.process_tree import Lap
 from cortex.bench.votes import fixture
-from cortex.db import index_check
+from cortex.db import schema_check
 from cortex.db.connect import Tx, connect
 from cortex.ledger import merkle
 from cortex.ledger.findings import Findings
@@ -58,7 +57,7 @@ def verification(task: Task) -> list[Figure]:
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         first, remembered = _time_integrity_pass(tx, None)
-        peak = clock.read_peak_mib()
+        peak = process_tree.read_peak_mib()
         floor = _measure_hashing(tx, size, rounds) if size < _MILLION else []
         copy = path.with_name(f"{path.name}.copy")
         full = _time_full_passes(tx, copy, 1 if size >= _MILLION else rounds, first)
@@ -178,7 +177,7 @@ def _time_integrity_pass(tx: Tx, remembered: VerifiedVotesLog | None) -> tuple[f
 
 def _time_structure_check(tx: Tx) -> float:
     with Lap() as lap, tx:
-        damage = list(index_check.find_damage(tx, TABLES))
+        damage = list(schema_check.find_damage(tx, TABLES))
     assert not damage, f"the benchmark's tables must match their indexes, but found {damage[:1]}"
     return lap.cpu_ms
 

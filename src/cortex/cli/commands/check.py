@@ -17,7 +17,7 @@ from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.commands.learn import print_problems, read_reply
 from cortex.cli.load_settings import load
 from cortex.cli.output import checking as output
-from cortex.cli.output.session_errors import render_session_errors
+from cortex.cli.output.checking import render_session_errors
 from cortex.cli.run import follow_project, print_result
 from cortex.client.learning import open_target
 from cortex.errors import CortexError, Invalid

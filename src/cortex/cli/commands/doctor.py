@@ -35,7 +35,7 @@ from cortex.memory.ops.private.enable import SHARED_NOTE
 from cortex.memory.projects import private_record
 from cortex.memory.projects.project_location import locate_project
 from cortex.ops.operation import Cli, Operation
-from cortex.sessions.activity.enabled_plugins import list_enabled_plugins
+from cortex.sessions.activity.installed import list_enabled_plugins
 from cortex.sessions.kept import recent_sessions
 from cortex.sessions.learned.status import read_daily_learning
 from cortex.sessions.learning.transcripts.finding import TranscriptSearch

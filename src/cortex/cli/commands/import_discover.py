@@ -18,7 +18,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import background_embedding, terminal
 from cortex.cli.click_classes import Globals
-from cortex.cli.commands import file_groups, import_leftovers, watch_files
+from cortex.cli.commands import file_groups, import_folders, import_leftovers
 from cortex.cli.commands.import_following import DiscoveredSources
 from cortex.cli.commands.import_leftovers import OtherMarkdown, shorten_path
 from cortex.cli.load_settings import load
@@ -202,7 +202,7 @@ def discover(
     terminal.note([_WITHOUT_GIT] if search.lacks_git and not options.json else [])
     for argument in excluded:
         search.leave_out(argument)
-    stamps = watch_files.read_stamps(each.path for each in search.discovered)
+    stamps = import_folders.read_stamps(each.path for each in search.discovered)
     others = search.list_other_markdown()
     result = structs.replace(search.run(search.discovered, dry_run=True), other_markdown=others)
     terminal.note([] if options.json else map(one_line, search.followed.notes))
@@ -247,7 +247,7 @@ def discover(
         if result.files:
             _print_discovery(structs.replace(result, passed_over=[]), as_json=options.json)
 
-    watch_files.watch(stamps, lambda: [each.path for each in search.discover_again()], import_changed)
+    import_folders.watch_files(stamps, lambda: [each.path for each in search.discover_again()], import_changed)
     return 0
 
 

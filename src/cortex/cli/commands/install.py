@@ -20,8 +20,14 @@ from cortex.cli.commands.install_consent import Consent
 from cortex.cli.commands.install_ending import finish_install
 from cortex.cli.commands.install_findings import Findings
 from cortex.cli.commands.install_learning import end_daily_learning
-from cortex.cli.commands.install_plan import Choices, Plan, can_keep_conversations, describe_plan, make_plan
-from cortex.cli.commands.install_print import print_entries
+from cortex.cli.commands.install_plan import (
+    Choices,
+    Plan,
+    can_keep_conversations,
+    describe_plan,
+    make_plan,
+    print_entries,
+)
 from cortex.cli.commands.install_results import (
     GIT,
     ChangedFile,
@@ -35,25 +41,16 @@ from cortex.cli.load_settings import load
 from cortex.cli.run import call_operation
 from cortex.client.opening import open_routed_app
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound, Unavailable
-from cortex.integrations import (
-    clients,
-    config_paths,
-    file_backup,
-    installation,
-    launcher,
-    reversible_edit,
-    shared_files,
-)
+from cortex.integrations import clients, config_paths, file_backup, installation, launcher, reversible_edit
 from cortex.integrations.clients import ClientProgram, Files
-from cortex.integrations.find_clients import find_clients
+from cortex.integrations.config_paths import find_clients
 from cortex.integrations.mcp_entry import LaunchCommand
 from cortex.integrations.reversible_edit import FileChange
 from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.projects.project_location import locate_project
 from cortex.sessions.activity import keeping
 from cortex.sessions.activity.client_names import identify_client
-from cortex.sessions.activity.enabled_plugins import REMOVAL_COMMANDS, list_enabled_plugins
-from cortex.sessions.activity.installed import list_installed
+from cortex.sessions.activity.installed import REMOVAL_COMMANDS, list_enabled_plugins, list_installed
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.kept import recent_sessions
 from cortex.settings import Loaded, Settings, project_detection, state_files, unkept
@@ -291,11 +288,11 @@ def _apply_plans(plans: list[Plan], scope: config_paths.Scope, home: Path, choic
         files: list[ChangedFile] = []
         # The server's entry is written last, so that an interrupted install does not count as the user's choice.
         for edit, change in reversed(list(zip(plan.edits, changes, strict=True))):
-            users = shared_files.list_users(home, edit.path, machine)
+            users = installation.list_users(home, edit.path, machine)
             files.insert(0, _write_change(home, change, scope))
-            shared_files.set_users(home, edit.path, [*users, plan.host.name])
+            installation.set_users(home, edit.path, [*users, plan.host.name])
         for path in plan.released:
-            shared_files.set_users(home, path, set(shared_files.list_users(home, path, machine)) - {plan.host.name})
+            installation.set_users(home, path, set(installation.list_users(home, path, machine)) - {plan.host.name})
         result = _build_result(plan, files, _list_manual_steps(plan.host, scope, changes, hooks=plan.hooks))
         results.append(structs.replace(result, trust=levels.get(plan.host.name)))
     return results
@@ -418,7 +415,7 @@ def _describe_remains(current: Settings) -> list[str]:
 def _release_files(home: Path, staying: dict[Path, list[str]], *, dry_run: bool) -> None:
     for path, users in staying.items():
         if not dry_run:
-            shared_files.set_users(home, path, users)
+            installation.set_users(home, path, users)
         titles = ", ".join(clients.BY_NAME[name].title for name in users)
         terminal.note([f"note: Cortex stays in {terminal.one_line(str(path))}, for {titles}"])
 
@@ -439,7 +436,7 @@ def _plan_uninstall(
     for host in [clients.BY_NAME[name] for name in client] or clients.HOSTS:
         for edit in installation.list_uninstall_edits(host, scope, machine, home, launch, remaining_clients):
             target = project_detection.resolve_path(edit.path)
-            users = shared_files.list_users(home, edit.path, machine) if edit.is_shared else []
+            users = installation.list_users(home, edit.path, machine) if edit.is_shared else []
             if users and host.name not in users:
                 continue
             if others := [name for name in users if name in remaining_clients]:

@@ -1,14 +1,19 @@
 """The plan of `cortex install` for one client: its file edits and their description."""
 
+import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from cortex import settings
 from cortex.base.system.invocation import get_current_folder
+from cortex.cli import terminal
 from cortex.cli.commands.install_results import PlanItem
-from cortex.errors import CortexError, Invalid
+from cortex.cli.run import print_result
+from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.hooks import events, sessions
 from cortex.integrations import (
     clients,
@@ -17,7 +22,6 @@ from cortex.integrations import (
     launcher,
     mcp_entry,
     reversible_edit,
-    shared_files,
     tool_access,
     tool_permissions,
 )
@@ -138,7 +142,7 @@ def make_plan(host: ClientProgram, scope: Scope, home: Path, overrides: dict[str
     released = tuple(
         edit.path
         for edit in edits
-        if edit.is_shared and edit.withdraw and set(shared_files.list_users(home, edit.path, machine)) - {host.name}
+        if edit.is_shared and edit.withdraw and set(installation.list_users(home, edit.path, machine)) - {host.name}
     )
     edits = [edit for edit in edits if edit.path not in released]
     rules = hooks and has_rules_only
@@ -177,7 +181,7 @@ def _name_agent(host: ClientProgram, scope: Scope, home: Path, machine: MachineP
     names = {host.name}
     for path in config_paths.choose_files_to_write(host.servers.files, scope, machine):
         if mcp_entry.is_shared_file(path):
-            names.update(shared_files.list_users(home, path, machine))
+            names.update(installation.list_users(home, path, machine))
     return clients.get_agent_name(next(name for name in clients.BY_NAME if name in names))
 
 
@@ -426,3 +430,51 @@ def keeps_outcomes_private(client_settings: Settings) -> bool:
         return record.keeps_episodes
     url = client_settings.url
     return url is not None and not sessions.has_saved_episode(client_settings.home, url)
+
+
+class PrintedEntry(Struct, frozen=True, kw_only=True):
+    """A configuration that has only Cortex's entry. `client` and `path` are None if no client was named."""
+
+    client: str | None = None
+    path: str | None = None
+    text: str
+
+
+class PrintedEntries(Struct, frozen=True, kw_only=True):
+    """The entry for each client."""
+
+    entries: list[PrintedEntry]
+
+
+def print_entries(
+    names: Sequence[str],
+    scope: config_paths.Scope,
+    current: Settings,
+    overrides: dict[str, str],
+    choices: Choices,
+    *,
+    as_json: bool,
+) -> int:
+    """Print each client's entry, or the usual form if none is named. File names go to standard error."""
+    command = launcher.find_command(current.home)
+    if shutil.which(command[0]) is None:
+        raise Unavailable(
+            "cannot print a lasting command: Cortex is running from a temporary cache",
+            "install it permanently, with `uv tool install` or `pipx install`",
+        )
+    entries = []
+    for name in dict.fromkeys(names):
+        plan = make_plan(clients.BY_NAME[name], scope, current.home, overrides, choices)
+        path, *_ = config_paths.choose_files_to_write(plan.host.servers.files, scope, config_paths.read_machine_paths())
+        text = mcp_entry.build_server_edit(plan.host, path, plan.launch).put("")
+        entries.append(PrintedEntry(client=name, path=str(path), text=text))
+    if not names:
+        # Without an agent name, the server uses the name that the client sends.
+        launch = LaunchCommand(command, "", overrides, code=choices.code, tool_sets=current.mcp_tools)
+        entries.append(PrintedEntry(text=mcp_entry.format_usual_entry(launch)))
+    if as_json:
+        return print_result(PrintedEntries(entries=entries), as_json=True)
+    for entry in entries:
+        terminal.note([f"add this to {terminal.one_line(entry.path)}:"] if entry.path else [])
+        terminal.say(terminal.format_block(entry.text.rstrip(), ""))
+    return 0

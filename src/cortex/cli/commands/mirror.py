@@ -63,7 +63,7 @@ def follow(ctx: click.Context) -> None:
 def status(ctx: click.Context) -> int:
     """Show the mirror's contents and how far it lags behind."""
     settings = _load_settings(ctx)
-    from cortex.backup.mirror.status import read_status
+    from cortex.backup.mirror.commands import read_status
 
     Database.open(settings.db, create=False).close()  # validates the database, and migrates it if it is old
     return print_result(read_status(settings), as_json=read_globals(ctx).json)

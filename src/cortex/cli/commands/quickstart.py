@@ -12,6 +12,7 @@ import tempfile
 import textwrap
 import time
 from collections import Counter
+from collections.abc import MutableMapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,18 +23,21 @@ from msgspec import Struct, structs
 from cortex import settings as settings_module
 from cortex import verify as offline
 from cortex.app import App
+from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
+from cortex.base.system import invocation
 from cortex.base.system.python_command import build_python_command
 from cortex.cli import sandbox, terminal
 from cortex.cli.click_classes import CommandLine, read_globals
-from cortex.cli.commands import quickstart_hooks
 from cortex.cli.load_settings import load
 from cortex.cli.progress import show_progress
 from cortex.cli.run import print_result
 from cortex.client.opening import open_routed_app
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Corrupt, CortexError, Invalid, NotFound
+from cortex.hooks import events, recall, save_turns
+from cortex.hooks.save_queue import QueuedConversation
 from cortex.memory.embed import choose
 from cortex.memory.model import Fact, StoredFact
 from cortex.memory.ops.facts.read import ListFacts, ShowFact
@@ -82,6 +86,8 @@ _LINE_CHARS = 80
 _QUERY_WORDS = 4
 _PROSE_CHARS = 600
 _SNIPPET_CHARS = 150
+
+_CHAT_SESSION = "quickstart-chat"
 
 
 class Quickstart(Struct, frozen=True, kw_only=True):
@@ -240,13 +246,13 @@ class _Story:
         self._print_step("1. You settle a question in a chat with Claude Code. Cortex keeps the chat.")
         for prompt, answer in _CHAT:
             self._print_quoted(f"You: {prompt}\nClaude: {answer}")
-        await quickstart_hooks.save_chat(self._settings, _CHAT)
+        await _save_chat(self._settings, _CHAT)
 
     async def _follow_pointer(self) -> tuple[str, list[str]]:
         """Return the reply of Codex's prompt hook, and the user's words in the conversation that it points to."""
         self._print_step("2. Later, you give Codex a task. Its prompt hook points to that chat.")
         self._print_quoted(f"You: {_TASK}")
-        pointer = await asyncio.to_thread(quickstart_hooks.run_prompt_hook, self._settings, _TASK)
+        pointer = await asyncio.to_thread(_run_prompt_hook, self._settings, _TASK)
         self._print_quoted(pointer)
         turn_id = _POINTER_ID.search(pointer)
         opened = turn_id and (await self._app.call(ShowFact(id=turn_id[1]), context=self._act_as("codex"))).conversation
@@ -391,3 +397,42 @@ def _choose_query(facts: list[Fact]) -> str:
 
 def _split_words(text: str) -> list[str]:
     return [word.lower() for word in _WORD.findall(text)]
+
+
+# The two clients of the quickstart. Their hooks run in this process, so that none outlives the throwaway folder.
+
+
+class _ThrowawayInvocation(invocation.Invocation):
+    """A hook's run that finds its state in the quickstart's folder, and sees none of the user's variables."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__()
+        self._environ = {"CORTEX_HOME": str(settings.home)}
+
+    @property
+    def environ(self) -> MutableMapping[str, str]:
+        return self._environ
+
+
+async def _save_chat(settings: Settings, chat: Sequence[tuple[str, str]]) -> None:
+    """Write these prompts and answers as a transcript of Claude Code, and save it as its hooks do."""
+    messages = [message for turn in chat for message in zip(("user", "assistant"), turn, strict=True)]
+    transcript = settings.db.with_name("chat.jsonl")
+    with transcript.open("w", encoding="utf-8") as file:
+        for place, (role, text) in enumerate(messages):
+            at = times.add_seconds(times.now(), seconds=place - len(messages))
+            message = {"role": role, "content": [{"type": "text", "text": text}]}
+            print(
+                json.dumps({"type": role, "sessionId": _CHAT_SESSION, "timestamp": at, "message": message}), file=file
+            )
+    queued = QueuedConversation(host="claude-code", session=_CHAT_SESSION, transcript=str(transcript), flags={})
+    await save_turns.save_conversation(settings, queued)
+
+
+def _run_prompt_hook(settings: Settings, prompt: str) -> str:
+    """Return what Codex's hook adds to a session's first prompt. It sets context variables, so run it in a thread."""
+    invocation.CURRENT.set(_ThrowawayInvocation(settings))
+    events.RUN.set(events.HookRun())
+    payload = {"session_id": "quickstart-task", "cwd": str(settings.db.parent), "prompt": prompt}
+    event = events.read("codex", "UserPromptSubmit", json.dumps(payload).encode(), invocation.ENVIRON)
+    return "\n".join(recall.answer_prompt(event, settings))

@@ -9,9 +9,9 @@ import msgspec
 
 from cortex.base.system import socket_owner
 from cortex.cli import terminal
-from cortex.cli.browser import open_browser
 from cortex.cli.click_classes import CommandLine, read_globals
 from cortex.cli.load_settings import load
+from cortex.cli.terminal import open_browser
 
 
 @click.command(cls=CommandLine, remote=True)

@@ -12,6 +12,7 @@ from cortex.memory.recall import ranks
 from cortex.sessions.learning.model import ConfiguredModel
 from cortex.trust.checking.checkup import Checkup
 from cortex.trust.checking.model import CheckReport, Contradiction, GoneName
+from cortex.trust.checking.session_errors import RecurringError, SessionErrors
 
 # `--json` has all of them.
 _GONE_SHOWN = 10
@@ -102,3 +103,29 @@ def _describe_proposals(report: CheckReport) -> Iterator[str]:
 def _indent(text: str, cells: int, screen: Screen) -> list[str]:
     line = " " * cells + one_line(text)
     return [line] if screen.width is None else wrap(line, screen.width, " " * _DETAIL_INDENT)
+
+
+def render_session_errors(result: SessionErrors, screen: Screen) -> list[str]:
+    """Return the lines for the errors. The caller reports the result's problems and notes."""
+    since = times.format_local(result.since, "%Y-%m-%d")
+    if not result.sessions:
+        return [f"No agent sessions of this project were found since {since}."]
+    sessions = f"{format_count(result.sessions, 'agent session')} since {since}"
+    if not result.errors:
+        return [f"No error keeps returning in {sessions}."]
+    lines = [f"Errors that came back in {sessions}:"]
+    for error in result.errors:
+        details = [_describe_dates(error), f"command: {error.command}"]
+        if error.rule_path:
+            details.append(f"{error.rule_path}:{error.rule_line}: {error.rule_text}")
+        lines.append(screen.line([("  ", False), (one_line(error.error), not error.is_gone)]))
+        lines += [screen.line([(f"    {one_line(detail)}", False)]) for detail in details]
+    return lines
+
+
+def _describe_dates(error: RecurringError) -> str:
+    first, last = (f"{times.parse(at).astimezone():%Y-%m-%d}" for at in (error.first_at, error.last_at))
+    text = f"{format_count(error.sessions, 'session')}, {first} to {last}"
+    if error.is_gone:
+        return f"{text}; not seen since, in {format_count(error.sessions_since, 'later session')}"
+    return text

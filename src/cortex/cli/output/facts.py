@@ -27,8 +27,7 @@ from cortex.cli.terminal import (
 )
 from cortex.documents.stored import team
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.memory.anchors.lines import format_anchors, summarize_anchors
-from cortex.memory.anchors.stored import strip_records
+from cortex.memory.anchors.stored import format_anchors, strip_records, summarize_anchors
 from cortex.memory.gate.labels import list_doubts, omit_state
 from cortex.memory.model import (
     LATER_LABEL,
@@ -49,8 +48,8 @@ from cortex.memory.recall import ranks
 from cortex.memory.recall.fact_lines import format_age
 from cortex.memory.versions.replacements import read_link, strip_links
 from cortex.sessions.kept.captured import is_candidate
+from cortex.sessions.kept.conversations import EXPIRED_ORDERS
 from cortex.sessions.kept.kept_sessions import is_saved_session
-from cortex.sessions.kept.opened import EXPIRED_ORDERS
 from cortex.sessions.kept.session_turns import omit_turn_ids
 from cortex.sessions.learned.records import QUOTE_KEY, Quote
 

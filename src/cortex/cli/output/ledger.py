@@ -15,11 +15,10 @@ from cortex.ledger.findings import LogChecked, Verification
 from cortex.memory.recall.fact_lines import format_age
 from cortex.trust.ops.ledger.ledger import ExportedLedger, LedgerHead, LedgerHistory, ProofOfFact
 from cortex.trust.ops.ledger.verify_external import ExternalReport
-from cortex.trust.ops.verification import lines
-from cortex.trust.ops.verification.lines import format_entry_count
-from cortex.trust.ops.verification.run import VotesReport
+from cortex.trust.ops.verification import run
+from cortex.trust.ops.verification.run import VotesReport, format_entry_count
 from cortex.trust.ops.verification.witnesses import StampedNote, WitnessResult
-from cortex.trust.ops.votes import last_resolution
+from cortex.trust.ops.votes import tally
 from cortex.trust.ops.votes.exports import ExportedVotes, VoteExports
 from cortex.trust.ops.votes.history_and_proofs import ProofOfVote, VoteHistory, VoteLogEntry
 from cortex.trust.ops.votes.log import VoteLogHead
@@ -41,14 +40,14 @@ def render_verification(report: Verification, screen: Screen) -> Iterator[str]:
 
 def _describe_log(name: str, log: LogChecked | VotesReport, checkpoint_key: str) -> Iterator[str]:
     yield f"log  {name}"
-    yield f"     {lines.describe_extent(log.size, log.checked_from)}, root {(log.root or '')[:16]}…"
+    yield f"     {run.describe_extent(log.size, log.checked_from)}, root {(log.root or '')[:16]}…"
     yield f"     {format_count(log.checkpoints, 'checkpoint')}, checked against {checkpoint_key}"
 
 
 def _list_findings(report: Verification | VotesReport) -> Iterator[str]:
-    yield from (f"     {line}" for line in lines.list_outside_notes(report, one_line))
-    yield from lines.list_clone_checks(report, one_line)
-    yield from lines.list_findings(report, one_line)
+    yield from (f"     {line}" for line in run.list_outside_notes(report, one_line))
+    yield from run.list_clone_checks(report, one_line)
+    yield from run.list_findings(report, one_line)
 
 
 def _format_verdict(report: Verification) -> str:
@@ -60,11 +59,11 @@ def _format_verdict(report: Verification) -> str:
     if report.clone is not None and not report.passes:
         return _format_clone_verdict(report)
     if not report.ok:
-        return f"✗ {lines.describe_failure(report)} ({totals} checked)"
+        return f"✗ {run.describe_failure(report)} ({totals} checked)"
     if not report.logs:
         return "nothing was checked: this database has no ledger yet"
     if report.unchecked:
-        return lines.describe_unchecked(report, totals, one_line)
+        return run.describe_unchecked(report, totals, one_line)
     if earlier:
         return f"✓ new entries valid ({totals}); {format_entry_count(earlier)} from earlier runs not checked again"
     roots = sum(log.checkpoints for log in report.logs)
@@ -75,7 +74,7 @@ def _format_verdict(report: Verification) -> str:
 def _format_clone_verdict(report: Verification) -> str:
     """Format the verdict of a clone that has no report from its server."""
     if not report.ok:
-        return f"✗ {lines.describe_failure(report)}"
+        return f"✗ {run.describe_failure(report)}"
     return one_line("; ".join(report.unchecked)) or "✓ the server's history agrees with what this clone remembers"
 
 
@@ -194,7 +193,7 @@ def render_votes_verification(report: VotesReport, screen: Screen) -> Iterator[s
     if report.pass_ms:
         yield "     time: " + ", ".join(f"{name} {ms:,.0f} ms" for name, ms in report.pass_ms.items())
     yield from _list_findings(report)
-    yield {0: "✓ ", 1: "✗ "}.get(report.exit_code, "") + lines.describe_votes_outcome(report, one_line)
+    yield {0: "✓ ", 1: "✗ "}.get(report.exit_code, "") + run.describe_votes_outcome(report, one_line)
 
 
 def _list_attestations(witnesses: Iterable[WitnessResult], stamp: StampedNote | None) -> Iterator[str]:
@@ -240,7 +239,7 @@ def _describe_entry(entry: VoteLogEntry) -> str:
         if not entry.vote:
             return f"withdrawn by {voter}{custody}"
         return f"{entry.vote:+d} by {voter}  weight {entry.weight or 0:.3f}{custody}"
-    return f"{last_resolution.describe_resolution(entry.truth)} by the admin key{_format_revision(entry)}"
+    return f"{tally.describe_resolution(entry.truth)} by the admin key{_format_revision(entry)}"
 
 
 def _format_revision(entry: VoteLogEntry) -> str:

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 from cortex.base.plurals import format_count
-from cortex.cli.output.api_keys import format_confirmations
 from cortex.cli.output.facts import format_include, format_rule
+from cortex.cli.output.people import format_confirmations
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.ops.facts.project_includes import ProjectInclude
 from cortex.trust.ops.admission.project_policy import ProjectPolicy

@@ -13,20 +13,16 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
 from cortex.cli.output import (
     activity,
-    api_keys,
     audit,
     cluster,
-    conflicts,
     facts,
     graph,
-    hub,
     imports,
     ledger,
     people,
     project_policy,
     reports,
     review,
-    subscriptions,
     votes,
 )
 from cortex.cli.terminal import Screen, one_line
@@ -43,9 +39,8 @@ from cortex.memory.ops.review.model import ReviewOutcome, ReviewQueue
 from cortex.memory.prompts.hook_query import HookFacts
 from cortex.memory.recall.ranks import find_document
 from cortex.sessions.ops.activity.model import Activity
-from cortex.sync.ops.cluster.check import ClusterCheck
 from cortex.sync.ops.cluster.conflicts import ConflictList, SettledConflict
-from cortex.sync.ops.cluster.rejoin import Rejoined
+from cortex.sync.ops.cluster.peer_probes import ClusterCheck, Rejoined
 from cortex.sync.ops.hub.admit import AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced
 from cortex.sync.ops.hub.hub_status import HubStatus
@@ -172,23 +167,23 @@ RENDERERS: dict[type[Struct], Callable[[Any, Screen], Iterable[str]]] = {
     PolicyView: votes.render_policy,
     ProjectInclude: project_policy.render_include,
     ProjectPolicy: project_policy.render_policy,
-    Subscribed: subscriptions.render_subscribed,
-    Unsubscribed: subscriptions.render_unsubscribed,
+    Subscribed: cluster.render_subscribed,
+    Unsubscribed: cluster.render_unsubscribed,
     ClockConfirmed: votes.render_clock_confirmation,
     ClusterStatus: cluster.render_status,
     ClusterNodes: cluster.render_nodes,
     JoinToken: cluster.render_token,
     MembershipChange: cluster.render_change,
-    HubStatus: hub.render_status,
-    HubSynced: hub.render_synced,
-    AdmittedEntries: hub.render_admitted,
-    ConflictList: conflicts.render_conflicts,
-    SettledConflict: conflicts.render_settled,
-    ClusterCheck: conflicts.render_check,
-    Rejoined: conflicts.render_rejoined,
-    NewApiKey: api_keys.render_new_key,
-    ApiKeys: api_keys.render_keys,
-    ApiKey: api_keys.render_changed_key,
+    HubStatus: cluster.render_hub_status,
+    HubSynced: cluster.render_synced,
+    AdmittedEntries: cluster.render_admitted,
+    ConflictList: cluster.render_conflicts,
+    SettledConflict: cluster.render_settled,
+    ClusterCheck: cluster.render_check,
+    Rejoined: cluster.render_rejoined,
+    NewApiKey: people.render_new_key,
+    ApiKeys: people.render_keys,
+    ApiKey: people.render_changed_key,
     AddedPerson: people.render_added_person,
     ChangedRole: people.render_changed_role,
     People: people.render_people,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from cortex.admin.database_file import Status, VotesFigures
 from cortex.base import limits
 from cortex.base.plurals import format_count
-from cortex.cli.output import activity, hub, plain
+from cortex.cli.output import activity, cluster, plain
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.recall.fact_lines import format_age
 from cortex.sessions.learned.status import LearningStatus
@@ -56,7 +56,7 @@ def render_status(result: Status, screen: Screen, sharing: Iterable[tuple[str, s
         )
     if result.hub is not None:
         yield ""
-        yield from hub.render_status(result.hub, screen)
+        yield from cluster.render_hub_status(result.hub, screen)
     if result.suggestion is not None:
         yield ""
         yield one_line(result.suggestion)

@@ -9,7 +9,7 @@ from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, count_cells, one_line, wrap
 from cortex.memory.recall.fact_lines import format_age
 from cortex.trust.ops.votes import lines
-from cortex.trust.ops.votes.last_resolution import WORDS, AdminResolution
+from cortex.trust.ops.votes.tally import WORDS, AdminResolution
 from cortex.trust.votes.check_results import parse_reason
 
 if TYPE_CHECKING:  # `show` prints votes, but should not import the voting operations

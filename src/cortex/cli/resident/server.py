@@ -9,23 +9,28 @@ import os
 import sys
 import threading
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
+from cortex import settings
 from cortex.base import channel, limits, resident
 from cortex.base.system import invocation, machine, process_memory
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.files import DaemonFiles
 from cortex.base.system.daemon.server import CLOSE_SECONDS, DaemonServer, run_alone
+from cortex.base.system.files import stat_or_none
 from cortex.cli import thin_client
 from cortex.cli.resident.forwarded import ForwardedInvocation
 from cortex.cli.resident.installed_files import InstalledFiles
-from cortex.cli.resident.models import ModelCache
-from cortex.cli.resident.subscriptions import ResidentRefresher
 from cortex.errors import CortexError
 from cortex.memory.embed import choose, model_files
+from cortex.memory.embed.model_files import LocalModel
+from cortex.settings import Settings
+
+if TYPE_CHECKING:
+    from cortex.memory.embed.embedder import Embedder
 
 IDLE_SECONDS = 600
 # Beyond this many connections, clients run their commands themselves.
@@ -51,6 +56,12 @@ _PRELOADED = (
 )
 
 logger = logging.getLogger("cortex.resident")
+
+# A model that has been unused for this long is released when another model is requested.
+UNUSED_SECONDS = 60
+
+# The time between two looks at the clients' settings, and between two refreshes.
+CHECK_SECONDS = 60
 
 
 def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoReturn:
@@ -207,3 +218,79 @@ def _run_hook(forwarded: ForwardedInvocation, words: list[str]) -> int:
 
     forwarded.input_seconds = limits.HOOK_SECONDS
     return command.answer(words)
+
+
+class ModelCache:
+    """A cache of loaded models. If a model's files change, it is loaded and verified again."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._models: dict[object, tuple[Embedder, float]] = {}
+
+    def open(self, folder: Path, model: LocalModel) -> Embedder:
+        statuses = (stat_or_none(folder / file.name) for file in model.files)
+        key = model.version, *(status and (status.st_dev, status.st_ino, status.st_mtime_ns) for status in statuses)
+        with self._lock:
+            embedder = self._models[key][0] if key in self._models else choose.load_model(folder, model)
+            now = time.monotonic()
+            self._models = {other: entry for other, entry in self._models.items() if now - entry[1] < UNUSED_SECONDS}
+            self._models[key] = embedder, now
+        return embedder
+
+    def answer(self, method: str, folder: str, version: str, value: Any) -> bytes | bool | None:
+        """Handle a `SharedEmbedder` request. If this returns None, the caller loads the model itself."""
+        if (model := model_files.find_embedder(version)) is None:
+            return None
+        try:
+            embedder: Any = self.open(Path(folder), model)
+        except CortexError:
+            return None
+        if method == "embed":
+            # Embed one text at a time, because a batch makes the model start threads that use 9 MB more.
+            return b"".join(embedder.embed([text]).tobytes() for text in value)
+        return embedder.knows_words(value) if method == "knows_words" else method == "open" or None
+
+
+class ResidentRefresher:
+    """Starts a refresh now and then. No client waits for it, and the process may exit during one."""
+
+    def __init__(self) -> None:
+        self._settings: Settings | None = None
+        self._loaded_at = -float("inf")
+        self._started_at = -float("inf")
+        self._has_started = False
+
+    def note_client(self) -> None:
+        """Remember the database of the client whose command has just finished."""
+        if time.monotonic() - self._loaded_at < CHECK_SECONDS:
+            return
+        self._loaded_at = time.monotonic()
+        with suppress(CortexError):  # the command has reported it
+            self._settings = settings.load()
+        self.start_if_due()
+
+    def start_if_due(self) -> None:
+        chosen = self._settings
+        if chosen is None or chosen.url is not None or time.monotonic() - self._started_at < CHECK_SECONDS:
+            return
+        self._started_at = time.monotonic()
+        if any(chosen.subscriptions_folder.glob("*.json")):
+            self._has_started = True
+            threading.Thread(target=contextvars.Context().run, args=(self._refresh, chosen), daemon=True).start()
+
+    def close(self) -> None:
+        """Wait for a running scrub. Its first step is to stop this process, whose memory may have the erased text."""
+        if self._has_started:
+            from cortex.sync.ops.subscriptions.refresh import wait_for_scrubs  # most databases have no subscription
+
+            wait_for_scrubs()
+
+    def _refresh(self, chosen: Settings) -> None:
+        from cortex.app import open_app  # the model is loaded before any command
+        from cortex.sync.ops.subscriptions.refresher import refresh_subscriptions
+
+        try:
+            with closing(open_app(chosen, face="cli", cwd=chosen.home, project="user", create=False)) as app:
+                refresh_subscriptions(app.context)
+        except Exception:  # the next check tries again
+            logger.exception("cannot refresh the subscriptions")

@@ -7,9 +7,11 @@ from typing import Any
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import exit_codes, terminal
-from cortex.cli.review import keyboard, page
-from cortex.cli.review.session import ReviewSession
+from cortex.cli.output.review import format_item
+from cortex.cli.review import keyboard
+from cortex.cli.review.session import DIGITS, SHARE, ReviewSession
 from cortex.cli.run import call_operation
+from cortex.cli.terminal import Screen
 from cortex.memory.ops.review.model import NO_ITEMS_BUT_INCOMPLETE, REVIEW_ITEMS_MAX, ListReview, ReviewItem
 from cortex.ops.operation import Request
 from cortex.sessions.learning.model import MAY_BE_ERASED
@@ -19,6 +21,26 @@ _ALTERNATE_SCREEN = b"\x1b[?1049h"
 _NORMAL_SCREEN = b"\x1b[?1049l"
 _CLEAR = b"\x1b[H\x1b[2J"
 
+# The lines used by the heading, the key legend, two messages, and the blank lines between them.
+_FRAME_LINES = 7
+_MARGIN = 4
+_WIDTH_MIN = 20
+
+HELP = (
+    "A letter decides the selected item. A capital letter decides the whole page.",
+    "It replaces no possibly related pair, and accepts no proposal with a vote against it.",
+    "",
+    "1-9, 0, arrows  select another item",
+    "Enter           accept the agent's proposal",
+    "Space           show the selected item in full",
+    "g, G            share the item or the page through git (`cortex share`); undo it with git",
+    "s, S            skip the item or the page until the next review",
+    "u               undo the last decision",
+    "q               quit; your decisions are already saved",
+    "",
+    "Keeping, confirming, editing or pinning a fact also counts as your vote for it.",
+)
+
 
 def review_at_terminal(settings: Settings, request: ListReview) -> int:
 
@@ -26,7 +48,7 @@ def review_at_terminal(settings: Settings, request: ListReview) -> int:
         return call_operation(settings, review_request)
 
     def fit(items: list[ReviewItem]) -> int:
-        return page.count_fitting(items, terminal.detect_screen(), shutil.get_terminal_size().lines)
+        return count_fitting(items, terminal.detect_screen(), shutil.get_terminal_size().lines)
 
     shared: list[str] = []
 
@@ -79,15 +101,15 @@ def _has_held_facts(session: ReviewSession) -> bool:
 
 def _read_keys(session: ReviewSession) -> None:
     while True:
-        _show(page.draw_page(session, terminal.detect_screen()))
+        _show(_draw_page(session, terminal.detect_screen()))
         key = keyboard.read_key()
         if key.lower() == keyboard.QUIT or (key == keyboard.ENTER and not session.page):
             return
         if key == "?":
-            _show([*page.HELP, "", "Press any key."])
+            _show([*HELP, "", "Press any key."])
             keyboard.read_key()
         elif key == " " and session.page:
-            _show_paged(page.draw_item(session.page[session.current], terminal.detect_screen()))
+            _show_paged(_draw_item(session.page[session.current], terminal.detect_screen()))
         else:
             session.press(key)
 
@@ -109,3 +131,46 @@ def _emit_control(sequence: bytes) -> None:
     """Write a control sequence if the terminal supports them. Otherwise pages are printed one after another."""
     if os.environ.get("TERM") != "dumb" and (os.name != "nt" or "WT_SESSION" in os.environ):
         terminal.emit(sequence)
+
+
+def count_fitting(items: list[ReviewItem], screen: Screen, height: int) -> int:
+    """Count the items that fit on the screen. A bulk action must never affect an item that the user cannot see."""
+    used = _FRAME_LINES
+    for count, item in enumerate(items):
+        used += len(format_item(item, screen, _measure_width(screen)))
+        if used > height:
+            return max(count, 1)
+    return len(items)
+
+
+def _draw_page(session: ReviewSession, screen: Screen) -> list[str]:
+    width = _measure_width(screen)
+    queue = session.queue
+    if not session.page:
+        return _wrap([*session.messages, "", "You have reached the end. u undo · q quit"], width)
+    current = session.page[session.current]
+    group = next(group for group in queue.groups if group.kind == current.kind)
+    heading = f"{group.title}: {group.count}  ({queue.describe_counts()}{', and older facts' * bool(queue.older)})"
+    lines = [screen.line([(heading, True)]), "This item needs no decision." if current.optional else ""]
+    for position, item in enumerate(session.page):
+        is_current = position == session.current
+        result = None if is_current else session.results.get(position)
+        body = format_item(item, screen, width) if result is None else [terminal.one_line(result)]
+        margins = [f"{'>' if is_current else ' '}{DIGITS[position]}  ", *[" " * _MARGIN] * (len(body) - 1)]
+        lines += [screen.line([(margin + line, is_current)]) for margin, line in zip(margins, body, strict=True)]
+    keys = [f"{action.key} {action.label}" for action in current.actions] + ["Enter accept"] * bool(current.proposal)
+    keys += [f"{SHARE} share"] * session.can_share(current)
+    footer = [" · ".join(keys), "Shift: whole page · 1-0 select · s skip · u undo · q quit · ? help"]
+    return [*lines, "", *_wrap([*session.messages, *queue.notes, *footer], width + _MARGIN)]
+
+
+def _draw_item(item: ReviewItem, screen: Screen) -> list[str]:
+    return format_item(item, screen, _measure_width(screen), in_full=True)
+
+
+def _measure_width(screen: Screen) -> int:
+    return max(_WIDTH_MIN, (screen.width or 0) - _MARGIN)
+
+
+def _wrap(texts: list[str], width: int) -> list[str]:
+    return [line for text in texts for line in terminal.wrap(terminal.one_line(text), width) or [""]]

@@ -13,7 +13,7 @@ from cortex.base.system.invocation import get_current_folder
 from cortex.client.client import Client
 from cortex.client.connecting import checks, handover
 from cortex.client.connecting.upload import ProjectReport, ProjectUpload
-from cortex.client.history import addresses, checking
+from cortex.client.history import checking
 from cortex.client.history.record import ServerHistory
 from cortex.client.opening import open_routed_app
 from cortex.documents import renames
@@ -86,7 +86,7 @@ def _bind(settings: Settings, connection: Connection) -> None:
 async def begin_checking(settings: Settings, connection: Connection) -> ServerHistory:
     """Check a newly connected server. The first check pins its signing key."""
     async with _open_connected(settings, connection) as client:
-        return await addresses.check_new_address(client)
+        return await checking.check_new_address(client)
 
 
 async def _check_before_leaving(settings: Settings, connection: Connection) -> ServerHistory:
@@ -164,7 +164,7 @@ async def disconnect_projects(
                 problems.append(f"your uploads may include facts that the team has recently removed: {problem}")
             if links and settings.db.exists() and (count := await _count_ended(settings, list(links))):
                 notes.append(f"uploads to {connection.url} that are erased or ended on this machine: {count}")
-            notes += await addresses.leave_server(settings, connection, _remove_patterns(listed, patterns), check)
+            notes += await checking.leave_server(settings, connection, _remove_patterns(listed, patterns), check)
         update_connections(settings, partial(_remove_patterns, patterns=patterns))
         if not _record_connected(settings, record) and not removed:
             raise NotFound(f"{patterns[0]!r} is not connected", "`cortex status` says where a project's facts go")

@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 import msgspec
+from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.batches import split_batches
@@ -11,21 +12,29 @@ from cortex.base.ids import shorten_id
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.client.client import Client
-from cortex.client.connecting import checks, handover, learned, sorting
+from cortex.client.connecting import checks, handover, sorting
 from cortex.client.connecting.sorting import FactSorter, ServerIndex, ServerRevision, SortedFacts
+from cortex.db.connect import Tx
 from cortex.documents.following.refresh import refresh_sources
 from cortex.documents.imports.memory_access import MemoryAccess
 from cortex.documents.watchlist import check, sources
 from cortex.errors import Conflict, Forbidden, Invalid, NotFound, TooLarge, Unavailable
 from cortex.memory.gate.audience import PREFERENCE
+from cortex.memory.gate.filters import build_system_filters
+from cortex.memory.gate.sources import FactSource
+from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact
 from cortex.memory.ops.export.export import ExportFacts
 from cortex.memory.ops.facts.pin import PinFact
 from cortex.memory.ops.facts.read import ShowFact
 from cortex.memory.ops.facts.write import ForgetFact, StoreFacts
 from cortex.memory.ops.private import moving
+from cortex.memory.ops.sources import open_sources
+from cortex.memory.state_records import ASSESSMENTS, PROTECTED_REVISIONS, USER_REPEATS, Assessment, UserRepeat
 from cortex.ops.client import responses
 from cortex.ops.context import Context
+from cortex.sessions.learned.protection import find_protection
+from cortex.sessions.learned.reading import RecordReader
 from cortex.settings.uploads import ServerUploads, UploadLink, write_uploads
 
 UPLOAD_BATCH_FACTS = 500
@@ -34,6 +43,10 @@ _HASHES = (
     "SELECT h.mark, h.fact_id FROM forgotten_part AS h JOIN fact AS f ON f.id = h.fact_id"
     " WHERE f.erased_at IS NOT NULL AND f.project_id = (SELECT id FROM project WHERE name = ?)"
 )
+
+# A local fact, and the server's current revision with the same text.
+Copies = Sequence[tuple[Fact, ServerRevision]]
+_Records = tuple[dict[str, Assessment], dict[tuple[str, str], UserRepeat], dict[str, int]]
 
 
 class ConnectedFact(Result, frozen=True, kw_only=True, omit_defaults=True):
@@ -102,7 +115,7 @@ class ProjectUpload:
         facts = await self._place_facts()
         pairs = [(fact, self._index.current.get(link.server_id)) for fact, link in facts.copies]
         same = [(fact, upload) for fact, upload in pairs if upload and upload.content == fact.content]
-        await learned.copy_records(self._ctx, same)
+        await _copy_records(self._ctx, same)
         private = {sorting.find_document(fact) for fact, _ in self._private} - self._index.documents
         return self._report(facts, [name for name in self._list_awaited() if name not in private])
 
@@ -313,3 +326,48 @@ def _group_problems(problems: Mapping[str, str]) -> list[str]:
 
 def _describe(fact: Fact, reason: str | None) -> ConnectedFact:
     return ConnectedFact(id=fact.id, content=fact.content, recorded_at=fact.recorded_at, reason=reason)
+
+
+# Copies the records of `cortex learn` to uploaded facts, which have new ids. The local copies keep theirs.
+
+
+async def _copy_records(ctx: Context, copies: Copies) -> None:
+    sources = await open_sources(ctx)
+    assessments, repeats, protected = await sources.read(
+        build_system_filters(None), partial(_translate_records, copies)
+    )
+
+    def write(tx: Tx) -> None:
+        ASSESSMENTS.write_all(tx, assessments)
+        USER_REPEATS.write_all(tx, repeats)
+        PROTECTED_REVISIONS.write_all(tx, protected)
+
+    await sources.contexts[-1].database.write(write)
+
+
+def _translate_records(copies: Copies, files: list[FactSource], now: str) -> _Records:
+    private = files[-1].tx
+    reader = RecordReader(files, TimeView(now), {})
+    uploads = {fact.id: upload for fact, upload in copies}
+    assessments = {}
+    for fact, active in reader.list_assessed():
+        record = active.record
+        if active.other is not None and active.other.id in uploads:
+            record = structs.replace(record, other=uploads[active.other.id].id)
+        if upload := uploads.get(fact.id):
+            copy = structs.replace(record, recorded_at=upload.recorded_at)
+            assessments[upload.id] = ASSESSMENTS.read(private, upload.id) or copy
+        elif record != active.record:
+            assessments[fact.id] = record
+    repeats = {}
+    for (fact_id, turn_id), repeat in USER_REPEATS.read_all(private).items():
+        if upload := uploads.get(reader.find_latest_id(fact_id)):
+            repeats[upload.id, turn_id] = structs.replace(repeat, is_copy=True)
+    # An upload has no history that would show a person's correction. It does have its own pin.
+    databases = [file.tx for file in files]
+    protected = {
+        upload.id: upload.revision
+        for fact, upload in copies
+        if find_protection(databases, structs.replace(fact, pinned=False))
+    }
+    return assessments, repeats, protected

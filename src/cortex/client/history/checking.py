@@ -2,30 +2,41 @@
 
 import asyncio
 import os
+import shutil
 import time
-from collections.abc import AsyncIterator
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, closing, suppress
 from functools import partial
+from itertools import batched
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from msgspec import Struct, structs
 
+from cortex.app import open_app
 from cortex.base import times
-from cortex.base.request_base import Request
+from cortex.base.plurals import format_count
+from cortex.base.request_base import Deadline, Request, Run
 from cortex.base.system import file_lock, private_files
-from cortex.client.history import comparing, record, uploads
+from cortex.client.history import comparing, record
 from cortex.client.history.record import ServerHistory
-from cortex.errors import Corrupt, CortexError, NotFound, Unavailable
+from cortex.db.connect import Tx
+from cortex.errors import Conflict, Corrupt, CortexError, NotFound, Unavailable
 from cortex.ledger.heads import Head
+from cortex.memory.erasure.erasure import select_unerased
+from cortex.memory.facts import lookup
+from cortex.memory.model import Fact
 from cortex.memory.ops.facts.read import ShowFact
-from cortex.memory.ops.facts.write import ForgetFact
+from cortex.memory.ops.facts.write import ForgetFact, ReviseFact
 from cortex.memory.ops.facts.write_fates import WRITES_MAX, WriteFate, WriteMark, mark_write
+from cortex.memory.recall.ranks import is_document_part
+from cortex.memory.versions.versions import is_current
 from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentWrite
 from cortex.settings import Settings
-from cortex.settings.connections import Connection, read_connections
-from cortex.settings.server_folders import locate_server_folder
+from cortex.settings.connections import Connection, ignore_connections, read_connections
+from cortex.settings.server_folders import list_server_folders, locate_server_folder
+from cortex.settings.uploads import read_uploads
 from cortex.trust.ops.ledger.growth import Growth, ProveGrowth
 
 CHECK_SECONDS = 10
@@ -65,7 +76,7 @@ async def check_history(client: HistoryClient) -> ServerHistory:
             history = (await run_check(client, folder)).history
         if history.problem is None:
             await _erase_offers(client, folder)
-            await uploads.settle_uploads(client.settings, client.call, partial(_send, client))
+            await _settle_uploads(client.settings, client.call, partial(_send, client))
     except CortexError as error:
         return structs.replace(record.read_history(locate_server_folder(client.settings)), problem=error.message)
     return history
@@ -187,3 +198,78 @@ def _settle_writes(folder: Path, writes: list[RecentWrite], fates: dict[str, Wri
     unchanged = [write for write in affected if recent_writes.read_write(folder, write.fact.id) == write]
     recent_writes.remove_writes(folder, (write.fact.id for write in unchanged if fates[write.fact.id] != "missing"))
     return [write for write in unchanged if fates[write.fact.id] == "missing"]
+
+
+async def _settle_uploads(settings: Settings, call: Run, send: Callable[[ProveGrowth], Awaitable[Growth]]) -> None:
+    """Erase the copies of erased facts, and end those of withdrawn ones. A section stays as long as its file has it."""
+    record = read_uploads(settings).get(str(settings.url))
+    if record is None or not record.links or not settings.db.exists():
+        return
+    server_ids = {fact_id: link.server_id for fact_id, link in record.links.items() if link.server_id}
+    connections = [each for each in read_connections(settings) if each.url == settings.url]
+
+    def list_copies(tx: Tx) -> list[Fact]:
+        copies = [lookup.get_current(tx, fact_id) for fact_id in select_unerased(tx, server_ids)]
+        return [fact for fact in copies if any(each.binds(fact.project) for each in connections)]
+
+    with closing(open_app(ignore_connections(settings), face="cli", create=False)) as app:
+        ctx = app.context
+        for copies in batched(await ctx.database.read(list_copies), WRITES_MAX):
+            marks = [mark_write(structs.replace(fact, id=server_ids[fact.id], recorded_at="")) for fact in copies]
+            fates = (await send(ProveGrowth(writes=marks))).fates
+            for fact in copies:
+                fate = fates.get(server_ids[fact.id])
+                is_withdrawn = fate == "withdrawn" and not is_document_part(fact)
+                with suppress(NotFound, Conflict):  # another process has just done it
+                    if fate == "erased":
+                        await call(ForgetFact(id=fact.id))
+                    elif is_withdrawn and await ctx.database.read(partial(is_current, fact_id=fact.id, now=ctx.now())):
+                        # A retraction would bring back the previous value of its key.
+                        await ctx.call(ReviseFact(id=fact.id, valid_until=Deadline(ctx.now())))
+
+
+async def leave_server(
+    settings: Settings, leaving: Connection, remaining: list[Connection], check: Callable[[], Awaitable[ServerHistory]]
+) -> list[str]:
+    """Remove the copies of a connection's writes, and the record with its server's last project. Return any note.
+
+    They stay while the copies may be the only ones, or else a restored server at a new URL would lose them.
+    """
+    folder = locate_server_folder(settings, leaving.url)
+    is_last = all(connection.url != leaving.url for connection in remaining)
+    copies = [write.fact for write in recent_writes.list_writes(folder) if is_last or leaving.binds(write.fact.project)]
+    history = await check() if copies else record.read_history(folder)
+    if history.awaits_acceptance or (copies and history.problem):
+        reason = "its history has changed" if history.awaits_acceptance else "it could not be checked"
+        kept = f"the record of {leaving.url} and {format_count(len(copies), 'copy', 'copies')} of your recent writes"
+        return [f"kept {kept}, because {reason}; if you will not connect to that server again, delete {folder}"]
+    try:
+        recent_writes.remove_writes(folder, [fact.id for fact in copies])
+        if is_last:
+            with suppress(FileNotFoundError):
+                shutil.rmtree(folder)
+    except OSError as error:
+        raise Unavailable(f"cannot remove the copies in {folder} ({error.strerror})", "delete them yourself") from None
+    return []
+
+
+async def check_new_address(client: HistoryClient) -> ServerHistory:
+    """Check a server that was just connected. If the clone knows it from another URL, continue that record."""
+    settings = client.settings
+    folder = locate_server_folder(settings)
+    is_known = record.read_history(folder).key is not None
+    history = await check_history(client)
+    if is_known or history.key is None:
+        return history
+    connected = {locate_server_folder(settings, connection.url) for connection in read_connections(settings)}
+    for former in set(list_server_folders(settings)) - connected:
+        if record.list_nodes(record.read_history(former)) & record.list_nodes(history):
+            async with lock_history(settings):
+                _move_files(former, folder)
+            return await check_history(client)
+    return history
+
+
+def _move_files(source: Path, target: Path) -> None:
+    shutil.copytree(source, target, dirs_exist_ok=True, ignore=shutil.ignore_patterns(LOCK))
+    shutil.rmtree(source)

@@ -11,10 +11,9 @@ from msgspec.structs import asdict, replace
 from cortex.base import limits, token_count
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge
-from cortex.code.answers.calls_text import COUNTED_FILES_MAX
+from cortex.code.answers.calls_text import COUNTED_FILES_MAX, cut_file_names, cut_page, list_page_items
 from cortex.code.answers.graph_formats import NOTATIONS
 from cortex.code.answers.impact_text import shorten_commands
-from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
 from cortex.code.answers.questions import SHORT_COMMAND_CHARS
 from cortex.code.answers.results import CallReport, CodeAnswer, CodeGraph, UnitDetails, UnitListing
 from cortex.code.answers.text import format_uncut

@@ -5,7 +5,7 @@ from typing import Any
 
 from cortex.code.answers import questions
 from cortex.code.answers.impact import assess_impact, find_tests
-from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.inquiry import Inquiry, classify_file
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
 from cortex.code.answers.page_builder import report_page
@@ -15,7 +15,6 @@ from cortex.code.answers.results import (
     TypeHierarchy,
     UnitLocation,
 )
-from cortex.code.answers.roles import classify_file
 from cortex.code.answers.steps import (
     UnitStep,
     expand_containers,

@@ -5,11 +5,8 @@ from collections.abc import Iterator
 from itertools import chain
 from typing import cast
 
-from cortex.code.answers.build_scripts import find_reading_script
-from cortex.code.answers.duck_typing import find_passed_instance
-from cortex.code.answers.inquiry import Inquiry
+from cortex.code.answers.inquiry import Inquiry, find_owning_types, list_bases, list_descendants
 from cortex.code.answers.text_search import TextSearch, find_files, find_lines, is_same_language
-from cortex.code.answers.type_family import find_owning_types, list_bases, list_descendants
 from cortex.code.syntax.decoding import normalize_source
 from cortex.code.units import CALLABLE_KINDS, TYPE_KINDS, Unit, UnitId
 
@@ -140,6 +137,31 @@ _BRACKET = re.compile(rb"[(\[{}\]);]")
 _MACRO_HEADER = re.compile(rb"(?:\w!\s*\w*|\b[A-Z][A-Z0-9_]+)\s*\Z")
 _ATTRIBUTE = re.compile(rb"#\[([^\]]*)\]")
 
+_BUILD_SCRIPT = re.compile(r"(?i)(^|/)(build|codegen|gen(erate)?([_-][\w-]+)?)\.\w+$|(^|/)(xtask|codegen)/")
+_READS_CODE = re.compile(r"Regex|\b(syn::|re\.|ast\.|preg_match)|\.(lines|matchAll)\(")
+_STRING_PATH = re.compile(r"""["'](?:\{\w*\})?([\w./-]+)(?:\*[\w*./]*)?["']""")
+# These folders hold all the code, so scripts name them for many other reasons.
+_SOURCE_ROOTS = {"", "src", "lib"}
+
+# The name by which a method refers to its object, in each language in which an object needs no declared interface.
+_SELF = {
+    **dict.fromkeys(("python", "ruby"), "self"),
+    **dict.fromkeys(("javascript", "typescript", "tsx"), "this"),
+    "php": "$this",
+}
+# These three match the code before an expression.
+_ARGUMENT_OR_ITEM = re.compile(r"""(?:[(\[,]|=>|["']\s*:|[{(,]\s*\w+ ?[:=])\s*\Z""")
+_ASSIGNMENT = re.compile(r"(?m)^[ \t]*(?:(?:const|let|var) )?(?P<target>[^\s:=]+)(?:: [^=\n]+)? ?= ?\Z")
+_RETURN = re.compile(r"\b(?:return|yield) \Z")
+_NO_MEMBER_FOLLOWS = r"(?!(?:\.new)?(?:\([^()]*\))?(?:\.(?!new\b)|->))"
+_OWN_VARIABLE = re.compile(r"(?:self\.|this\.|\$this->|[$@])?\w+")
+_FIRST_PARAMETER = re.compile(r"def \w+\((\s*)self\b")
+# Built-in functions that call no ordinary method of their arguments.
+_INERT_CALL = re.compile(
+    r"\b(?:print|len|str|repr|id|hash|type|super|isinstance|[gs]etattr|hasattr|iter|list|format|append|add|remove|push"
+    r"|bind|call|apply|log|debug|info|__\w+__)$"
+)
+
 
 def is_language_hook(language: str, unit: Unit) -> bool:
     """Check whether the language, its compiler or its standard library uses a symbol implicitly."""
@@ -195,7 +217,7 @@ def _describe_passed_object(inquiry: Inquiry, member: Unit, owners: list[UnitId]
     is_hidden = member.name.startswith(("_", "#")) or re.search(r"\b(private|protected|static) ", member.signature)
     if is_hidden or not owners or member.kind not in ("method", "property"):
         return None
-    place = find_passed_instance(inquiry, owners)
+    place = _find_passed_instance(inquiry, owners)
     return place and f"an object of its class is passed on at {place}"
 
 
@@ -209,7 +231,7 @@ def _list_public_reasons(inquiry: Inquiry, unit: UnitId, language: str) -> Itera
     count = len(inquiry.view.find_files_defining(definition.name))
     if count >= _CONVENTION_FILES_MIN and language not in ("rust", "c", "cpp") and not _is_named_in_code(inquiry, unit):
         yield f"{count} files define this name, so a framework may use it"
-    if place := find_reading_script(inquiry, unit.path):
+    if place := _find_reading_script(inquiry, unit.path):
         yield f"a build script may read its file at {place}"
     if language == "python" and not is_method:
         yield _describe_loaded_module(inquiry, unit)
@@ -418,3 +440,84 @@ def _list_open_headers(code: bytes) -> list[bytes]:
             del opened[len(opened) - (bracket[0] == b"}") :]
             start = bracket.end()
     return [code[first:last] for first, last in opened]
+
+
+def _find_reading_script(inquiry: Inquiry, path: str) -> str | None:
+    """Return a `path:line` at which a build script that searches text names a file or a folder above it."""
+    named = _list_named_paths(inquiry)
+    return next((place for name, place in named.items() if f"/{name}/" in f"/{path}/"), None)
+
+
+def _list_named_paths(inquiry: Inquiry) -> dict[str, str]:
+    named: dict[str, str] | None = inquiry.view.memo.get(_list_named_paths)
+    if named is None:
+        named = {}
+        for script in sorted(filter(inquiry.has_edges, filter(_BUILD_SCRIPT.search, inquiry.view.sources))):
+            if any(find_lines(inquiry, script, _READS_CODE)):
+                for number, line in enumerate(inquiry.read_lines(script), 1):
+                    names = {name.lstrip("./").rstrip("/") for name in _STRING_PATH.findall(line)}
+                    named |= dict.fromkeys(sorted(names - _SOURCE_ROOTS), f"{script}:{number}")
+        inquiry.view.memo[_list_named_paths] = named
+    return named
+
+
+def _find_passed_instance(inquiry: Inquiry, owners: list[UnitId]) -> str | None:
+    """Return a `path:line` at which an instance of the types or their subtypes may reach code outside the tree."""
+    own_name = _SELF.get(inquiry.view.language(owners[0].path) or "")
+    if own_name is None:
+        return None
+    key = _find_passed_instance, *owners
+    place: str | None = (
+        inquiry.view.memo[key] if key in inquiry.view.memo else _search_family(inquiry, owners, own_name)
+    )
+    if not inquiry.partial:
+        inquiry.view.memo[key] = place
+    return place
+
+
+def _search_family(inquiry: Inquiry, owners: list[UnitId], own_name: str) -> str | None:
+    for owner in list_descendants(inquiry, owners):
+        definition = inquiry.get_unit(owner)
+        lines = _find_outside_calls(inquiry, owner.path, own_name)
+        if line := next((one for one in lines if definition.line <= one <= definition.end_line), None):
+            return f"{owner.path}:{line}"
+        for edge in inquiry.ask(inquiry.resolver.callers, owner):
+            if line := _follow_instance(inquiry, owner, edge.source.path, edge.line):
+                return f"{edge.source.path}:{line}"
+    return None
+
+
+def _follow_instance(inquiry: Inquiry, owner: UnitId, path: str, line: int) -> int | None:
+    """Return the line that passes on the instance which `line` creates."""
+    # The previous line may open the list of arguments.
+    text = "\n".join(inquiry.read_lines(path)[max(line - 2, 0) : line])
+    name = re.escape(inquiry.get_unit(owner).name)
+    creation = re.compile(rf"(?:new )?(?:\w*[.\\]|\w+::)*\b{name}\b{_NO_MEMBER_FOLLOWS}")
+    for match in creation.finditer(text, text.rfind("\n") + 1):
+        before = text[: match.start()]
+        if _ARGUMENT_OR_ITEM.search(before) or (_RETURN.search(before) and not _has_called_method(inquiry, owner)):
+            return line
+        if assignment := _ASSIGNMENT.search(before):
+            if not _OWN_VARIABLE.fullmatch(assignment["target"]):
+                return line
+            return next(_find_outside_calls(inquiry, path, assignment["target"]), None)
+    return None
+
+
+def _has_called_method(inquiry: Inquiry, owner: UnitId) -> bool:
+    """Check whether code outside a class calls one of its public methods."""
+    members = inquiry.list_members(owner)
+    methods = (one for one in members if inquiry.get_unit(one).kind == "method" and inquiry.get_unit(one).exported)
+    edges = (edge for one in methods for edge in inquiry.ask(inquiry.resolver.callers, one))
+    return any(edge.kind == "call" and edge.source not in members for edge in edges)
+
+
+def _find_outside_calls(inquiry: Inquiry, path: str, variable: str) -> Iterator[int]:
+    """Yield the lines that pass a variable to a function outside the tree, or that list it on a line of its own."""
+    value = re.compile(rf"(?:[(\[,:=]|=>|^)\s*{re.escape(variable)}\s*[,)\]}}]")
+    text = _FIRST_PARAMETER.sub(r"\1", "\n".join(inquiry.read_lines(path)))
+    for number, line in enumerate(text.split("\n"), 1):
+        if variable in line and value.search(line):
+            calls = [edge for edge in inquiry.ask(inquiry.resolver.calls_in, path) if edge.line == number]
+            if not calls or any(edge.target is None and not _INERT_CALL.search(edge.name) for edge in calls):
+                yield number

@@ -1,9 +1,8 @@
 """Dependencies between files, and cycles of imports or calls."""
 
-from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections import defaultdict, deque
+from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 
-from cortex.code.answers.graph_search import find_components, find_shortest_loop
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_files, find_code_units
 from cortex.code.answers.questions import FindCycles, ListDependencies
@@ -134,3 +133,52 @@ def _build_graph(pairs: Iterable[tuple[UnitId, UnitId]]) -> dict[UnitId, list[Un
 def _is_deferred(inquiry: Inquiry, edge: CodeEdge) -> bool:
     """Check whether an import is type-only or inside a function. Such an import does not run at load time."""
     return edge.kind == "type_import" or inquiry.get_unit(edge.source).kind in CALLABLE_KINDS
+
+
+# Algorithms on directed graphs. None recurses, since a chain of imports may be thousands of files long.
+
+
+def find_components[N: Hashable](graph: Mapping[N, Sequence[N]]) -> list[set[N]]:
+    """Find the strongly connected components that contain a cycle, using Kosaraju's algorithm."""
+    reverse: dict[N, list[N]] = defaultdict(list)
+    for source, targets in graph.items():
+        for target in targets:
+            reverse[target].append(source)
+    visited: set[N] = set()
+    finished = [node for start in graph for node in _list_postorder(graph, start, visited)]
+    visited.clear()
+    components = (_list_postorder(reverse, start, visited) for start in reversed(finished))
+    return [set(nodes) for nodes in components if len(nodes) > 1 or (nodes and nodes[0] in graph.get(nodes[0], ()))]
+
+
+def find_shortest_loop[N: Hashable](graph: Mapping[N, Sequence[N]], start: N) -> list[N]:
+    """Return the nodes of a shortest cycle through `start`, which must be part of a cycle."""
+    previous: dict[N, N] = {}
+    waiting = deque([start])
+    while start not in previous:
+        node = waiting.popleft()
+        for target in graph.get(node, ()):
+            if target not in previous:
+                previous[target] = node
+                waiting.append(target)
+    loop = [previous[start]]
+    while loop[-1] != start:
+        loop.append(previous[loop[-1]])
+    return loop[::-1]
+
+
+def _list_postorder[N: Hashable](graph: Mapping[N, Sequence[N]], start: N, visited: set[N]) -> list[N]:
+    if start in visited:
+        return []
+    visited.add(start)
+    order = []
+    stack = [(start, iter(graph.get(start, ())))]
+    while stack:
+        for target in stack[-1][1]:
+            if target not in visited:
+                visited.add(target)
+                stack.append((target, iter(graph.get(target, ()))))
+                break
+        else:
+            order.append(stack.pop()[0])
+    return order

@@ -1,6 +1,7 @@
 """Impact analysis: the symbols that depend on a change, its risk, and the tests that cover it."""
 
 import posixpath
+import re
 import sys
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,7 +11,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
-from cortex.code.answers.branch_base import BranchBase, find_branch_base, resolve_base
 from cortex.code.answers.changes import UnitChange, find_dangling_uses, list_effective_changes, list_use_edges
 from cortex.code.answers.common_names import drop_other_receivers, drop_unrelated_tests
 from cortex.code.answers.entry_points import (
@@ -25,8 +25,7 @@ from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
 from cortex.code.answers.lookup import find_code_units
 from cortex.code.answers.mentions import note_mentions
 from cortex.code.answers.nearness import GUESS_DISTANCE, measure_distances, order_tests
-from cortex.code.answers.page_builder import report_page
-from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.page_builder import PathFilter, report_page
 from cortex.code.answers.questions import (
     IMPACT_DEPTH,
     IMPACT_TOKENS,
@@ -50,10 +49,14 @@ from cortex.code.answers.steps import (
 from cortex.code.answers.web.users import SymbolUsers, WebUsers
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.testing import is_fixture, is_script, is_test_case, is_test_code, is_test_file
+from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, UnitId
+from cortex.code.workspaces import session_rows
+from cortex.documents.watchlist import checkouts
 from cortex.errors import Invalid, NotFound, TooLarge
 from cortex.git import paths
+from cortex.git.program import Git
 
 # Each threshold that is reached adds a point of risk.
 _AFFECTED_UNITS = (5, 20, 100)
@@ -64,6 +67,8 @@ _CACHED_STEPS_MAX = 10_000
 _SEARCHED_FILES_PER_ITEM = 10
 _REMOVED = "removed"
 _CACHE_KEY = "users of symbols"
+
+_HEAD = re.compile(r"^(HEAD|@)(?=$|[~^])")
 
 
 class _Impact(NamedTuple):
@@ -420,12 +425,12 @@ def _choose_changes(inquiry: Inquiry, since: str | None) -> _Impact:
     """List the changes since a revision. The default is the uncommitted changes, or else those of the whole branch."""
     tree = inquiry.view.tree
     if since:
-        return _list_changes(inquiry, resolve_base(inquiry, since))
+        return _list_changes(inquiry, _resolve_base(inquiry, since))
     if tree.kind == "folder":
         raise Invalid(f"{tree.root} is not in git, so it has no uncommitted changes", "name a symbol or a file")
     note_count = len(inquiry.notes)
     uncommitted = _list_changes(inquiry, None)
-    base = find_branch_base(inquiry)
+    base = _find_branch_base(inquiry)
     git = inquiry.workspace.trees.git
     if base and not uncommitted.changes:
         del inquiry.notes[note_count:]
@@ -632,3 +637,65 @@ def _assess_risk(
     points = sum(weight for applies, weight, _ in findings if applies)
     level: RiskLevel = "high" if points >= _HIGH_RISK_POINTS else "medium" if points else "low"
     return ChangeRisk(level, [reason for applies, _, reason in findings if applies])
+
+
+class BranchBase(NamedTuple):
+    """A revision, and its merge base with the tree's commit."""
+
+    revision: str
+    commit: str
+
+
+def _resolve_base(inquiry: Inquiry, revision: str) -> BranchBase:
+    git = inquiry.workspace.trees.git
+    head = inquiry.view.tree.head.commit
+    if not (git and head):
+        raise Invalid(f"cannot compare with {revision!r}: the tree has no commits", "name a symbol or a file instead")
+    # Each worktree has its own HEAD and upstream. A tree without a folder has only a commit.
+    tree = inquiry.view.tree
+    if isinstance(tree, DiskTree) and tree.git_folders:
+        git = Git(tree.root, tree.git_folders)
+    commit = git.find_commit(_HEAD.sub(head, revision))
+    if commit is None:
+        hint = "set since to a branch, tag or commit of this repository"
+        if _is_shallow(git):
+            hint += "; for an older commit, first run `git fetch --unshallow`"
+        raise NotFound(f"unknown revision {revision!r}", hint)
+    base = git.find_merge_base(head, commit)
+    if base is None:
+        raise Invalid(
+            f"cannot compare with {revision!r}: it shares no commit with this branch",
+            "in a shallow clone, run `git fetch --unshallow`; otherwise choose another revision",
+        )
+    return BranchBase(revision, base)
+
+
+def _find_branch_base(inquiry: Inquiry) -> BranchBase | None:
+    """Find where the tree left its work session's target or the default branch. None if it has no commits of its own.
+
+    The default branch itself is compared with its remote.
+    """
+    git = inquiry.workspace.trees.git
+    tree = inquiry.view.tree
+    head = tree.head.commit
+    if not (git and head):
+        return None
+    session = session_rows.find_by_tree(inquiry.workspace.work_db, tree)
+    local = session.target_branch if session else None
+    local = local or checkouts.find_default_branch(git.folders.common, "")
+    revisions = [local] if local and local != tree.head.branch else []
+    if remote := checkouts.find_remote_default(git.folders.common):
+        revisions.append(remote.removeprefix("refs/remotes/"))
+    newest = None
+    for revision in revisions:
+        commit = git.find_commit(revision)
+        base = commit and git.find_merge_base(head, commit)
+        if base and (newest is None or git.find_merge_base(newest.commit, base) != base):
+            newest = BranchBase(revision, base)
+    if newest is None and revisions and _is_shallow(git):
+        inquiry.notes.append("To include the branch's commits in this shallow clone, run `git fetch --unshallow`.")
+    return newest if newest and newest.commit != head else None
+
+
+def _is_shallow(git: Git) -> bool:
+    return (git.folders.common / "shallow").exists()

@@ -8,8 +8,7 @@ from msgspec.structs import replace
 
 from cortex.base import token_count
 from cortex.base.plurals import format_count
-from cortex.code.answers.calls_text import format_remaining
-from cortex.code.answers.pages import cut_file_names, cut_page, list_page_items
+from cortex.code.answers.calls_text import cut_file_names, cut_page, format_remaining, list_page_items
 from cortex.code.answers.phrases import format_addresses, format_empty_result, format_name, format_related, join_some
 from cortex.code.answers.questions import IMPACT_TOKENS, ITEMS_DEFAULT, ITEMS_MAX
 from cortex.code.answers.results import CallReport, RelatedUnit

@@ -1,6 +1,7 @@
 """The context of one query: its deadline, the caveats to report, and access to the tree's symbols and edges."""
 
 import posixpath
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -9,13 +10,14 @@ from itertools import islice
 from typing import Any
 
 from cortex.code.answers.overloads import OVERLOADED_KINDS, format_overload, list_overloaded_names
-from cortex.code.answers.results import CallReport, CodeAnswer, EdgeCounts, UnitLocation, UnparsedFile
+from cortex.code.answers.results import CallReport, CodeAnswer, CodeRole, EdgeCounts, UnitLocation, UnparsedFile
 from cortex.code.answers.unindexed import warn_of_nested_repositories, warn_of_unindexed_languages
 from cortex.code.index import search_rows
 from cortex.code.index.view import IndexedTree
 from cortex.code.languages.registry import WITH_EDGES
 from cortex.code.resolve.edges import CodeEdge, EdgeList
 from cortex.code.syntax.decoding import decode_source, is_binary
+from cortex.code.testing import is_test_case, is_test_code
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, VARIABLE_KINDS, Unit, UnitId
 from cortex.code.workspaces.access import OpenedTree
 from cortex.errors import Invalid
@@ -27,6 +29,17 @@ _CACHED_FILES_MAX = 8
 _CACHED_TERMS_MAX = 64
 _CACHED_TEXT_CHARS_MAX = 2_000_000
 _CACHED_UNITS_MAX = 5_000
+
+_CACHED_PATHS_MAX = 4_096
+_TEST_SUPPORT = re.compile(
+    r"(^|/)(e2e|cypress|__mocks__|__fixtures__|Tests|tests?[_-]\w+|\w+[_-]tests|[\w.]+\.\w*Tests?)/"
+    r"|(^|/)src/(\w+Test|testFixtures)/"
+)
+_EXAMPLE_FOLDER = re.compile(r"(?i)(^|/)_?(examples?|samples?|demos?|benchmarks?|benches|playground)/|^docs?(_src)?/")
+# Below these folders, `example` and `samples` are names of packages, as in `com.example.shop`, or of pages.
+_PACKAGE_ROOT = re.compile(r"(?<![^/])(src|app|lib|com|org|templates)/")
+
+_DESCENDANTS_MAX = 200
 
 
 class Inquiry:
@@ -220,3 +233,71 @@ def _read_lines(view: IndexedTree, texts: dict[str, str], path: str) -> list[str
     if is_binary(content):
         raise Invalid(f"{path} is a binary file", "name a source file")
     return decode_source(content).removesuffix("\n").split("\n") if content else []
+
+
+# Classification of code as production code, an example or a test. It decides the order of a result.
+
+
+@lru_cache(_CACHED_PATHS_MAX)
+def classify_file(path: str) -> CodeRole:
+    if is_test_code(path) or _TEST_SUPPORT.search(path):
+        return "test"
+    if _EXAMPLE_FOLDER.search(_PACKAGE_ROOT.split(path)[0]) or ".stories." in path:
+        return "example"
+    return "production"
+
+
+def classify_unit(inquiry: Inquiry, unit: UnitId) -> CodeRole:
+    """Classify a symbol by its file, except in Rust, whose tests are in the file that they test."""
+    if unit.path.endswith(".rs"):
+        symbol = inquiry.get_unit(unit)
+        modules = re.split(r"\.|::", symbol.qualified_name)[:-1]
+        if is_test_case(unit.path, symbol) or "tests" in modules or "test" in modules:
+            return "test"
+    return classify_file(unit.path)
+
+
+def find_owning_types(inquiry: Inquiry, member: UnitId) -> list[UnitId]:
+    """Find the type that declares a member, with all its parts if it is a partial class."""
+    owner = inquiry.get_unit(member).qualified_name.rpartition(".")[0]
+    if not owner:
+        return []
+    units = enumerate(inquiry.view.units(member.path))
+    owners = [UnitId(member.path, ordinal) for ordinal, unit in units if unit.qualified_name == owner]
+    if not owners:
+        owners = inquiry.find_named(owner.rpartition(".")[2])
+    elif "partial " in inquiry.get_unit(owners[0]).signature:
+        named = inquiry.find_named(owner.rpartition(".")[2])
+        owners = [part for part in named if inquiry.get_unit(part).qualified_name == owner]
+    return [unit for unit in owners if inquiry.get_unit(unit).kind in TYPE_KINDS]
+
+
+def list_descendants(inquiry: Inquiry, types: list[UnitId]) -> list[UnitId]:
+    """List the types and their subtypes."""
+    family = list(types)
+    for unit in family:
+        if len(family) < _DESCENDANTS_MAX:
+            subtypes = {edge.source: None for edge in inquiry.ask(inquiry.resolver.subclasses, unit)}
+            family += [subtype for subtype in subtypes if subtype not in family]
+    return family
+
+
+def list_bases(inquiry: Inquiry, types: list[UnitId]) -> list[CodeEdge]:
+    """List an edge to each ancestor of the types and of their subtypes."""
+    key = list_bases, *types
+    bases: list[CodeEdge] | None = inquiry.view.memo.get(key)
+    if bases is not None:
+        return bases
+    waiting = list_descendants(inquiry, types)
+    seen = set(waiting)
+    bases = []
+    while waiting:
+        for edge in inquiry.ask(inquiry.resolver.bases, waiting.pop()):
+            if edge.target not in seen:
+                bases.append(edge)
+                if edge.target is not None:
+                    seen.add(edge.target)
+                    waiting.append(edge.target)
+    if not inquiry.partial:
+        inquiry.view.memo[key] = bases
+    return bases

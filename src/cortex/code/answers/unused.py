@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from msgspec.structs import asdict
 
 from cortex.code.answers.conventions import is_decorated, is_language_hook
-from cortex.code.answers.frameworks import find_framework_exemption
-from cortex.code.answers.inquiry import Inquiry, is_anonymous
+from cortex.code.answers.inquiry import Inquiry, find_owning_types, is_anonymous, list_bases
 from cortex.code.answers.lookup import find_code_files
 from cortex.code.answers.mentions import Doubt, find_doubt, is_exported, start_search
 from cortex.code.answers.questions import FindUnused
 from cortex.code.answers.results import UnusedCertainty, UnusedReport, UnusedUnit
-from cortex.code.answers.type_family import find_owning_types, list_bases
+from cortex.code.languages.tree_view import join_path, list_ancestors
+from cortex.code.syntax.detection import COMPONENT_LANGUAGES
 from cortex.code.testing import is_test_case, is_test_code
 from cortex.code.units import CALLABLE_KINDS, MODULE_UNIT, TYPE_KINDS, UnitId
 
@@ -28,6 +28,17 @@ _ENTRY_POINTS = {"main", "Main", "init", "lambda_handler"}
 _INERT_BASE = re.compile(r"\b(object|ABC|Generic|Protocol|NamedTuple|TypedDict|\w*Enum|\w*Exception|Clone|Copy)$")
 _FRAMEWORK_EXCEPTION = re.compile(r"(?i)(http|api|click|status|response|web)\w*Exception$")
 _EXTENSION = re.compile(r"\(\s*(\[[^\]]*\]\s*)*(ref |in )?this \S|\bextension ?[(<]")
+
+# For each framework, the scripts whose exports it calls, relative to the folder of its configuration file.
+_LOADED_FILES = {
+    "astro": re.compile(r"(^|/)(pages/|actions/|middleware[./]|(content|live)\.config\.|content/config\.)"),
+    "nuxt": re.compile(r"(^|/)(server/(api|routes|middleware|plugins|tasks)|middleware|plugins|modules|store)/"),
+    "svelte": re.compile(r"(^|/)(\+[^/]*$|hooks[./]|params/|service-worker[./]|instrumentation\.)"),
+    "vite": re.compile(r"(^|/)(\+[^/]*$|src/(hooks(\.server|\.client)?\.[jt]s$|params/))"),
+}
+_SCRIPT = re.compile(r"\.[cm]?[jt]sx?$")
+_SUFFIXES = ("ts", "js", "mjs", "mts")
+_PROPERTY_TYPES = frozenset({"Props", "$$Props", "$$Events", "$$Slots"})
 
 
 def find_unused(inquiry: Inquiry, question: FindUnused) -> UnusedReport:
@@ -116,7 +127,7 @@ def find_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
         "\n".join(inquiry.read_lines(unit_id.path)[unit.line - 1 : unit.end_line])
     ):
         return "holds extension methods"
-    return find_framework_exemption(inquiry, unit_id) or _find_inherited_exemption(inquiry, unit_id)
+    return _find_framework_exemption(inquiry, unit_id) or _find_inherited_exemption(inquiry, unit_id)
 
 
 def _find_inherited_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
@@ -163,3 +174,24 @@ def _is_used(inquiry: Inquiry, unit: UnitId) -> bool:
                 inquiry.edges[edge.certainty] += 1
                 return True
     return definition.kind in ("method", "property") and bool(inquiry.ask(resolver.overriders, unit))
+
+
+def _find_framework_exemption(inquiry: Inquiry, unit_id: UnitId) -> str | None:
+    """Return the reason why a web framework may use a symbol that no code refers to, or None."""
+    path = unit_id.path
+    unit = inquiry.get_unit(unit_id)
+    if inquiry.view.language(path) in COMPONENT_LANGUAGES:
+        if unit.kind == "component":
+            return "component, which a framework may load by its path"
+        return "part of a component's interface" if unit.exported or unit.name in _PROPERTY_TYPES else None
+    if not unit.exported or not _SCRIPT.search(path):
+        return None
+    for folder in list_ancestors(path):
+        for framework, pattern in _LOADED_FILES.items():
+            if pattern.search(path[len(folder) :]) and _has_configuration(inquiry, folder, framework):
+                return "exported to a framework"
+    return None
+
+
+def _has_configuration(inquiry: Inquiry, folder: str, framework: str) -> bool:
+    return any(inquiry.view.has_file(join_path(folder, f"{framework}.config.{suffix}")) for suffix in _SUFFIXES)

@@ -1,5 +1,6 @@
 """Restore of a single code workspace from any kind of backup."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 import apsw
@@ -8,14 +9,25 @@ from msgspec import Struct
 from cortex.backup import full_backup
 from cortex.backup.full_restore import unpack_archive
 from cortex.backup.restore_database import check_source
-from cortex.backup.staging import RESTORE_WORKSPACE, open_staging
-from cortex.backup.storage import series
+from cortex.backup.staging import (
+    RESTORE_WORKSPACE,
+    STAGE_WORKSPACES,
+    UNPACK_WORKSPACES,
+    StagedWorkspace,
+    Staging,
+    open_staging,
+)
+from cortex.backup.storage import locations
 from cortex.backup.storage.locations import open_location
 from cortex.backup.work_folder import make_work_folder
 from cortex.base.progress import Progress
-from cortex.code.backup.staged_workspaces import lock_registry, stage_workspace, unpack_workspaces
+from cortex.base.system import private_files
+from cortex.code.work_file import WORK_FILE_NAME
+from cortex.code.workspaces.backup import carry_over_versions, unpack_work_files
+from cortex.code.workspaces.registry import change_registry
+from cortex.db.connect import Tx
 from cortex.db.sqlite_errors import translate
-from cortex.errors import NotFound, Unavailable
+from cortex.errors import CortexError, NotFound, Unavailable
 from cortex.settings import Settings
 
 
@@ -61,8 +73,8 @@ def _search_archives(
 ) -> RestoredWorkspace | None:
     storage, archive = open_location(settings, source)
     if archive is None:
-        series.find_newest(storage, "backup")  # Raises if the backups come from several servers.
-    for name in [archive] if archive else [file.name for file in reversed(series.list_series(storage, "backup"))]:
+        locations.find_newest(storage, "backup")  # Raises if the backups come from several servers.
+    for name in [archive] if archive else [file.name for file in reversed(locations.list_series(storage, "backup"))]:
         with make_work_folder(settings.db) as folder:
             database = unpack_archive(storage, name, passphrase, folder, progress)[full_backup.DATABASE]
             if restored := _install_workspace(settings, database, storage.locate(name), workspace, progress):
@@ -78,9 +90,51 @@ def _install_workspace(
             unpacked = unpack_workspaces(staging, tx, progress, workspace)
         if not unpacked:
             return None
-        lock_registry(staging, settings)
-        staged = stage_workspace(staging, settings, unpacked[0], restore_forgotten=False)
+        _lock_registry(staging, settings)
+        staged = _stage_workspace(staging, settings, unpacked[0], restore_forgotten=False)
         staging.commit()
     return RestoredWorkspace(
         workspace=unpacked[0].name, source=source, before=staged.before, note=staged.note, complete=staged.is_complete
     )
+
+
+@UNPACK_WORKSPACES.fill
+def unpack_workspaces(staging: Staging, tx: Tx, progress: Progress, only: str | None) -> list[Path]:
+    if not tx.table_exists("main", "packed_work_file"):
+        return []
+    return unpack_work_files(tx, staging.make_path("code"), progress, only)
+
+
+@STAGE_WORKSPACES.fill
+def stage_workspaces(
+    staging: Staging, settings: Settings, unpacked: Sequence[Path], restore_forgotten: bool
+) -> tuple[list[StagedWorkspace], list[str]]:
+    """Stage the workspaces, and return an error for each that is left out. The facts are restored anyway."""
+    staged = []
+    errors = []
+    is_locked = False
+    for path in unpacked:
+        try:
+            if not is_locked:
+                _lock_registry(staging, settings)
+                is_locked = True
+            staged.append(_stage_workspace(staging, settings, path, restore_forgotten=restore_forgotten))
+        except (CortexError, OSError) as error:
+            errors.append(f"workspace {path.name} was not restored: {error}")
+    return staged, errors
+
+
+def _lock_registry(staging: Staging, settings: Settings) -> None:
+    private_files.make_folder(settings.code_folder)
+    staging.stack.enter_context(change_registry(settings.code_folder))
+
+
+def _stage_workspace(staging: Staging, settings: Settings, path: Path, *, restore_forgotten: bool) -> StagedWorkspace:
+    """Stage one unpacked workspace. Call `_lock_registry` first."""
+    folder = settings.code_folder / path.name
+    private_files.make_folder(folder)
+    locked = staging.lock_database(folder / WORK_FILE_NAME, path)
+    carried = carry_over_versions(path, locked.snapshot, restore_forgotten=restore_forgotten)
+    saved = staging.name_saved_copy(locked.path)
+    staging.add_database(locked, saved, is_workspace=True)
+    return StagedWorkspace(str(saved) if locked.snapshot else None, *carried)

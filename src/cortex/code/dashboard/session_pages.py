@@ -4,8 +4,7 @@ from typing import cast
 
 from starlette.responses import Response
 
-from cortex.code.dashboard.colouring import split_change
-from cortex.code.dashboard.visit import WorkspaceVisit
+from cortex.code.dashboard.visit import WorkspaceVisit, split_change
 from cortex.code.locks.jobs import ListLocks, ReleaseLock
 from cortex.code.merge.worktree.model import TreeConflict
 from cortex.code.model import CodeSession, MergeStrategy, ResolutionChoice

@@ -1,5 +1,7 @@
 """The targets of a flush: a worktree of the workspace, any other folder, or a branch."""
 
+import os
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Container, Sequence
 from functools import cached_property, partial
@@ -7,17 +9,19 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
+from cortex.base.system import machine
 from cortex.base.system.name_folding import Fold, find_fold, find_stored_path, fold_form
+from cortex.code.commands.scratch import make_scratch_folder
 from cortex.code.context import JobContext
-from cortex.code.flush import branches
 from cortex.code.flush.jobs import FlushJob
 from cortex.code.flush.sources import FlushSource
 from cortex.code.journal import targets
-from cortex.code.journal.staging import make_sync_conflict
+from cortex.code.journal.staging import make_sync_conflict, read_new_content
 from cortex.code.sessions.flush_marks import FlushMark, FlushMarks
 from cortex.code.sessions.tracking import track_ignored
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.versions import rows
 from cortex.code.versions.model import OMISSION_TEXTS
@@ -26,14 +30,28 @@ from cortex.code.workspaces.access import expand_folder
 from cortex.code.workspaces.locating import locate_root
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing import disk
-from cortex.code.writing.batch import FileWrite, WriteBatch
-from cortex.code.writing.fencing import check_locks
+from cortex.code.writing.batch import FileWrite, WriteBatch, check_locks
 from cortex.code.writing.files import check_write, write_files
 from cortex.db.connect import Tx
-from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, TooLarge
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, OutOfScope, SyncConflict, TooLarge, Unavailable
 from cortex.git import paths
-from cortex.git.git_layout import real_path
-from cortex.git.model import FileEntry, PathChange, compare_files
+from cortex.git.git_layout import read_text, real_path
+from cortex.git.model import SUBMODULE, FileEntry, PathChange, compare_files
+from cortex.git.program import Git, make_config_arguments
+
+_OPTIONS = {
+    "core.hooksPath": os.devnull,
+    "core.fsync": "loose-object,reference",
+    "core.sparseCheckout": "false",
+    "core.splitIndex": "false",
+    "core.ignoreStat": "false",
+    # Take modes from git's index, so that the temporary folder needs no links or executable bits.
+    "core.fileMode": "false",
+    "core.symlinks": "false",
+    "i18n.commitEncoding": "UTF-8",
+}
+# During a rebase or bisection, HEAD is detached. These files name the branch that git will return to.
+_PENDING_BRANCH_FILES = ("rebase-merge/head-name", "rebase-apply/head-name", "BISECT_START")
 
 
 class FlushOrder(NamedTuple):
@@ -231,7 +249,7 @@ class BranchDestination(Destination):
         self.branch = branch
         self._git = workspace.trees.git
         self._as_user = as_user
-        self._tip = branches.read_branch(self._git, branch)
+        self._tip = _read_branch(self._git, branch)
         self._start = workspace.trees.open_commit(source.base.head.commit)
         tree = workspace.trees.open_commit(self._tip) if self._tip else self._start
         super().__init__(workspace, source, f"refs/heads/{branch}", tree)
@@ -261,13 +279,13 @@ class BranchDestination(Destination):
         return next((file for file in (*paths.ancestors(path), *below) if file in files and file not in deleted), None)
 
     def check(self, order: FlushOrder) -> None:
-        branches.refuse_checked_out(self._git, self.branch)
+        refuse_checked_out(self._git, self.branch)
         check_locks(self.workspace, self.tree, self._make_batch(order))
 
     def write(self, order: FlushOrder) -> str:
         parents = [self.tree.head.commit] if self.tree.head.commit else []
         read = self._make_reader(order)
-        commit = branches.create_commit(
+        commit = _create_commit(
             self._git, parents, order.changes, read, authors=order.authors, as_user=self._as_user, message=order.message
         )
         result = self.workspace.trees.open_commit(commit)
@@ -275,7 +293,7 @@ class BranchDestination(Destination):
         with transaction(self.workspace.work_db) as tx:
             check_locks(self.workspace, self.tree, batch)
             self._save_marks(tx, order, result)
-            branches.move_branch(self._git, self.branch, self._tip, commit)
+            _move_branch(self._git, self.branch, self._tip, commit)
         return commit
 
     @cached_property
@@ -329,3 +347,157 @@ def _check_export(ctx: JobContext, workspace: Workspace, root: Path) -> None:
     others = registry.list_workspaces(ctx.settings.folder, for_change=True).workspaces
     if any(map(root.is_relative_to, reserved)) or any(map(locate_root(root).belongs_to, others)):
         raise OutOfScope(f"{root} belongs to git, Cortex or another workspace", "choose another folder")
+
+
+# Committing changes to a branch without a worktree. The user's index is not used, and no hook or filter runs.
+
+
+def _read_branch(git: Git, branch: str) -> str | None:
+    """Return a branch's commit, or None if the branch does not exist. Raises Invalid for an unusable name."""
+    reference = f"refs/heads/{branch}"
+    is_plain = branch.isprintable() and not branch.startswith(("-", "refs/")) and branch not in {"HEAD", "@"}
+    if not is_plain or git.run("check-ref-format", "--normalize", reference).strip() != reference:
+        raise Invalid(f"invalid branch name {branch!r}")
+    if other := git.find_respelled_branch(branch):
+        raise Invalid(f"the name {branch} is taken by {other} on this disk", "choose another branch")
+    top = f"refs/heads/{branch.partition('/')[0]}"
+    for line in git.run("for-each-ref", "--format=%(refname) %(objectname) %(symref)", top).split("\n")[:-1]:
+        name, commit, alias = line.split(" ")
+        if name == reference and not alias:
+            return commit
+        if f"{name}/".startswith(f"{reference}/") or reference.startswith(f"{name}/"):
+            raise Invalid(f"the name {branch} is taken by {alias or name}", "choose another branch")
+    return None
+
+
+def refuse_checked_out(git: Git, branch: str) -> None:
+    """Raise Conflict if the branch is checked out. Moving it would make that worktree's files look like a revert."""
+    reference = f"refs/heads/{branch}"
+    common = git.folders.common
+    for worktree in git.run("worktree", "list", "--porcelain").split("\n\n"):
+        first, *details = worktree.split("\n")
+        if f"branch {reference}" in details:
+            root = first.removeprefix("worktree ")
+            raise Conflict(f"the branch {branch} is checked out in {root}", "write to that folder or another branch")
+    for folder in (common, *common.glob("worktrees/*")):
+        if any(read_text(folder / name) in {reference, branch} for name in _PENDING_BRANCH_FILES):
+            raise Conflict(f"the branch {branch} is being rebased or bisected", "finish that first")
+
+
+def _create_commit(
+    git: Git,
+    parents: Sequence[str],
+    changes: Sequence[PathChange],
+    read_blob: ReadBlob,
+    *,
+    authors: Sequence[str],
+    message: str,
+    as_user: bool = False,
+) -> str:
+    """Commit `changes` on top of the first parent, without moving any branch.
+
+    The author is git's configured user if `as_user` is set, or else the first of `authors`. The others are co-authors.
+    If there is only one parent and nothing changes, return that parent.
+    """
+    targets.check_paths(changes)
+    config = git.read_config()
+    with make_scratch_folder() as scratch:
+        tree = _write_tree(git, scratch, parents[0] if parents else "--empty", changes, read_blob, config)
+    if len(parents) == 1 and git.run("rev-parse", f"{parents[0]}^{{tree}}").strip() == tree:
+        return parents[0]
+    identities = list(map(_make_identity, authors))
+    if as_user and (user := _read_user(config)):
+        # Work that no named agent did is recorded under the account name, which is the same person.
+        identities = [user, *(one for one in identities if one != _make_identity(machine.get_user_name()))]
+    (name, address), *others = dict.fromkeys(identities)
+    trailers = "".join(f"\nCo-authored-by: {other} <{email}>" for other, email in others)
+    variables = {
+        "GIT_AUTHOR_NAME": name,
+        "GIT_AUTHOR_EMAIL": address,
+        "GIT_COMMITTER_NAME": config.get("user.name") or name,
+        "GIT_COMMITTER_EMAIL": config.get("user.email") or address,
+    }
+    arguments = ["commit-tree", "--no-gpg-sign", *(word for parent in parents for word in ("-p", parent)), tree]
+    text = f"{message.strip()}\n{trailers}".rstrip() + "\n"
+    return git.run(*make_config_arguments(_OPTIONS), *arguments, stdin=text.encode(), writing=variables).strip()
+
+
+def _move_branch(git: Git, branch: str, expected: str | None, commit: str) -> None:
+    """Move a branch to `commit` if it is still at `expected` (None for a new branch). Raises SyncConflict.
+
+    Call this last in the transaction that records the move. At worst, a crash then moves the branch without recording
+    it. A retry finds nothing to change.
+    """
+    refuse_checked_out(git, branch)
+    arguments = ("update-ref", "--no-deref", "-m", "cortex", f"refs/heads/{branch}", commit, expected or "")
+    try:
+        git.run(*make_config_arguments(_OPTIONS), *arguments, writing={})
+    except Unavailable:
+        if _read_branch(git, branch) != expected:
+            raise SyncConflict(
+                f"the branch {branch} moved during the write; nothing was written", "try again"
+            ) from None
+        raise
+
+
+def _write_tree(
+    git: Git, scratch: Path, start: str, changes: Sequence[PathChange], read_blob: ReadBlob, config: dict[str, str]
+) -> str:
+    """Write a git tree through a temporary index, so that git converts line endings as `git add` would."""
+    worktree = scratch / "files"
+    worktree.mkdir()
+    variables = {
+        "GIT_DIR": str(git.folders.common),
+        "GIT_WORK_TREE": str(worktree),
+        "GIT_INDEX_FILE": str(scratch / "index"),
+    }
+
+    def run(*arguments: str, records: Sequence[str] = ()) -> list[str]:
+        stdin = "".join(f"{record}\0" for record in records).encode()
+        options = ("-C", str(worktree), *make_config_arguments(_OPTIONS))
+        return git.run(*options, *arguments, stdin=stdin, writing=variables).split("\0")
+
+    run("read-tree", start)
+    _refuse_overlaps(run("ls-files", "--stage", "-z")[:-1], changes)
+    written = [change for change in changes if change.new]
+    names = [change.path for change in written]
+    for change in written:
+        (worktree / change.path).parent.mkdir(parents=True, exist_ok=True)
+        with (worktree / change.path).open("xb") as file:
+            file.write(read_new_content(change, read_blob))
+    run("update-index", "-z", "--index-info", records=[_format_entry(change) for change in changes])
+    filters = run("check-attr", "-z", "--stdin", "filter", records=names)[2::3]
+    for path, name in zip(names, filters, strict=True):
+        if config.keys() & {f"filter.{name}.clean", f"filter.{name}.process"}:
+            raise Invalid(f"{path} needs the git filter {name}", "write to a folder and commit there with git")
+    run("update-index", "--add", "-z", "--stdin", records=names)
+    return run("write-tree")[0].strip()
+
+
+def _format_entry(change: PathChange) -> str:
+    """Format a line for `--index-info`. It names the old blob, so that git keeps CRLF if that blob has CRLF."""
+    entry = change.old or change.new
+    assert entry is not None
+    return f"{change.new.mode if change.new else 0:o} {entry.blob}\t{change.path}"
+
+
+def _refuse_overlaps(entries: Sequence[str], changes: Sequence[PathChange]) -> None:
+    """Raise if a submodule, file or folder is in the way of a new file, because git would silently drop it."""
+    modes = {entry.partition("\t")[2]: int(entry[:6], 8) for entry in entries}
+    for change in changes:
+        if SUBMODULE in map(modes.get, (change.path, *paths.ancestors(change.path))):
+            raise OutOfScope(f"{change.path} belongs to a submodule", "write to a folder and commit there with git")
+    after = (modes.keys() - {change.path for change in changes}) | {change.path for change in changes if change.new}
+    if both := after.intersection(folder for path in after for folder in paths.ancestors(path)):
+        raise SyncConflict(f"{name_some(sorted(both))} would be both a file and a folder", "move or delete one")
+
+
+def _read_user(config: dict[str, str]) -> tuple[str, str] | None:
+    name, email = (config.get(f"author.{field}") or config.get(f"user.{field}") for field in ("name", "email"))
+    return (name or machine.get_user_name(), email) if email else None
+
+
+def _make_identity(agent: str) -> tuple[str, str]:
+    """Return a name that git accepts, and an email address in the reserved `.invalid` domain."""
+    name = " ".join(re.sub(r"[<>\x00-\x1f]", " ", agent).split()).strip(" .,:;\"'\\") or "agent"
+    return name, re.sub(r"[^\w.+-]+", "-", name) + "@cortex.invalid"

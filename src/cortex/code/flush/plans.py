@@ -15,7 +15,7 @@ from cortex.code.flush.sources import open_source
 from cortex.code.journal import targets
 from cortex.code.merge.results import AutoResolution
 from cortex.code.merge.versions import Three
-from cortex.code.merge.worktree.migrations import find_rival_migrations
+from cortex.code.merge.worktree.references import find_rival_migrations
 from cortex.code.sessions.merged_lines import add_updated_lines, locate_merged_lines
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.code.workspaces.access import JobTarget, use_workspace

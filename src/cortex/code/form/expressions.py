@@ -4,6 +4,7 @@ An expression refers to its operands by their index in the file. Indexes increas
 as positions. The methods of `FormBuilder` document each type.
 """
 
+from collections.abc import Callable
 from typing import Literal
 
 from msgspec import Struct
@@ -41,6 +42,8 @@ CallKind = Literal["call", "decorate", "iterate", "enter", "raise", "operator", 
 # or module, so a call through it passes any receiver as its first argument.
 OwnerKind = Literal["", "value", "path"]
 TestKind = Literal["all", "any", "type", "guard", "member", "tag"]
+
+_STEPS_MAX = 6
 
 
 class Expression(Struct, tag_field="op", array_like=True, omit_defaults=True, gc=False):
@@ -222,3 +225,46 @@ AnyExpression = (
     | ParameterExpr | InstanceExpr | TypeExpr | TypeParameterExpr | ReceiverExpr | NamespaceExpr | DeclaredExpr
     | AssignExpr | StoreExpr | StoreItemExpr | ReturnExpr | SignatureExpr | TestExpr
 )  # fmt: skip
+
+_NAMED = (AttributeExpr, NameExpr, ImportExpr)
+
+ReadExpression = Callable[[int], Expression]
+
+
+def find_last_name(read: ReadExpression, index: int) -> str:
+    for _ in range(_STEPS_MAX):
+        expression = read(index)
+        if isinstance(expression, _NAMED):  # the common case, for which a class pattern is several times slower
+            return expression.name
+        match expression:
+            case (
+                SubscriptExpr(owner=inner)
+                | InstanceExpr(type=inner)
+                | TypeExpr(instance=inner)
+                | CallExpr(callee=inner)
+            ):
+                index = inner
+            case _:
+                break
+    return ""
+
+
+def split_access_path(read: ReadExpression, index: int) -> tuple[NameExpr, list[str]] | None:
+    """Split `a.b["c"]` into its variable and the steps `a`, `.b`, `['c']`. Return None if a key is not constant."""
+    steps: list[str] = []
+    for _ in range(_STEPS_MAX):
+        expression = read(index)
+        if isinstance(expression, NameExpr):
+            return expression, [expression.name, *reversed(steps)]
+        if isinstance(expression, AttributeExpr):
+            steps.append("." + expression.name)
+        elif isinstance(expression, SubscriptExpr) and (step := format_key_step(read(expression.key))):
+            steps.append(step)
+        else:
+            break
+        index = expression.owner
+    return None
+
+
+def format_key_step(key: Expression) -> str:
+    return f"[{key.value!r}]" if isinstance(key, ConstantExpr) and key.value is not None else ""

@@ -1,16 +1,19 @@
 """Queries on the index tables that store data per blob."""
 
-from collections.abc import Iterable
+import json
+from collections.abc import Container, Iterable, Sequence
 from typing import Literal, NamedTuple
 
 import msgspec
 
 from cortex.code.compression import decompress
 from cortex.code.index.blob_data import BlobKey, BlobSummary, DerivedBlob
-from cortex.code.index.index_file import IndexDamaged
+from cortex.code.index.index_file import IndexDamaged, IndexFile
 from cortex.code.index.search_rows import delete_documents, insert_documents
+from cortex.code.index.terms import list_terms
+from cortex.code.storage import transaction
 from cortex.code.units import Unit
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_integer
 
 _COLUMNS = ", ".join(BlobSummary.__struct_fields__)
 _FIND = f"SELECT id, {_COLUMNS} FROM blob WHERE oid = unhex(?) AND path_language = ?"
@@ -19,6 +22,14 @@ _INSERT = (
     f" VALUES (unhex(?), ?{', ?' * len(BlobSummary.__struct_fields__)})"
 )
 _UNITS = msgspec.msgpack.Decoder(list[Unit])
+
+# Rebases and old branches leave commits that no tree has. Above this number, all are deleted and read again on demand.
+STORED_COMMITS_MAX = 20_000
+
+COLLECT_EVERY_SECONDS = 3_600
+# Unused blobs stay for a while, because switching back to a branch needs them again.
+UNUSED_SECONDS_MAX = 3 * 24 * 3_600
+UNUSED_BLOBS_MAX = 2_000
 
 
 class BlobRow(NamedTuple):
@@ -90,3 +101,91 @@ def _read_column(db: Tx, column: Literal["units", "form"], blob: int) -> bytes:
             f"{db.filename} is damaged: a file's `{column}` data is missing", "run `cortex code index --rebuild`"
         )
     return data
+
+
+# Queries on the index's table of commits. It covers the history of all trees, so callers filter by tree.
+
+
+class IndexedCommit(NamedTuple):
+    """A commit and the files that it changed. Search ignores a commit without paths."""
+
+    oid: str
+    subject: str
+    paths: list[str]
+
+
+def insert_commits(tx: Tx, commits: Iterable[IndexedCommit]) -> None:
+    sql = "INSERT OR IGNORE INTO git_commit (oid, subject, paths, term_count) VALUES (unhex(?), ?, ?, ?) RETURNING id"
+    documents = []
+    for commit in commits:
+        terms = set(list_terms(commit.subject.encode())) if commit.paths else set()
+        row_id = tx.execute(sql, (commit.oid, commit.subject, json.dumps(commit.paths), len(terms))).get
+        if row_id and terms:
+            documents.append((row_id, " ".join(terms)))
+    # With other statements in between, FTS5 would write a segment for each row.
+    tx.executemany("INSERT INTO commit_word (rowid, tokens) VALUES (?, ?)", documents)
+
+
+def select_missing(db: Tx, oids: Sequence[str]) -> list[str]:
+    sql = "SELECT value FROM json_each(?) WHERE NOT EXISTS (SELECT 1 FROM git_commit WHERE oid = unhex(value))"
+    return [oid for (oid,) in db.execute(sql, (json.dumps(oids),))]
+
+
+def read_term_counts(db: Tx, oids: Sequence[str]) -> dict[int, int]:
+    """Return the number of terms in each searchable commit by its row id, in the order of `oids`."""
+    sql = (
+        "SELECT git_commit.id, term_count FROM json_each(?) CROSS JOIN git_commit ON oid = unhex(value)"
+        " WHERE term_count > 0 ORDER BY key"
+    )
+    return dict(db.execute(sql, (json.dumps(oids),)))
+
+
+def read_commit_postings(db: Tx, term: str) -> str:
+    """Return the comma-separated row ids of the commits whose subject has a term."""
+    return db.execute("SELECT group_concat(rowid) FROM commit_word WHERE commit_word MATCH ?", (f'"{term}"',)).get or ""
+
+
+def read_commits(db: Tx, row_ids: Sequence[int]) -> list[IndexedCommit]:
+    sql = (
+        "SELECT lower(hex(oid)), subject, paths FROM json_each(?) CROSS JOIN git_commit ON git_commit.id = value"
+        " ORDER BY key"
+    )
+    rows = db.execute(sql, (json.dumps(row_ids),))
+    return [IndexedCommit(oid, subject, json.loads(paths)) for oid, subject, paths in rows]
+
+
+def collect_commits(tx: Tx) -> None:
+    if query_integer(tx, "SELECT count(*) FROM git_commit") > STORED_COMMITS_MAX:
+        tx.execute("DELETE FROM git_commit")
+        tx.execute("INSERT INTO commit_word (commit_word) VALUES ('delete-all')")
+        tx.execute("UPDATE state SET generation = random()")
+
+
+# Garbage collection of blobs that no tree uses. Deleting a blob too early only causes it to be parsed again.
+
+
+def is_collection_due(index: IndexFile, now: int) -> bool:
+    return abs(now - query_integer(index.db, "SELECT collected_at FROM state")) >= COLLECT_EVERY_SECONDS
+
+
+def collect_blobs(index: IndexFile, used: Container[str], now: int) -> int:
+    """Delete blobs that have been unused for too long, and the oldest ones over the limit. Return their count."""
+    with transaction(index.db) as tx:
+        marks = [
+            (None if oid in used else now, blob)
+            for blob, oid, since in tx.execute("SELECT id, lower(hex(oid)), unused_since FROM blob")
+            if (oid in used) != (since is None)
+        ]
+        tx.executemany("UPDATE blob SET unused_since = ? WHERE id = ?", marks)
+        unused = tx.execute("SELECT id, unused_since FROM blob WHERE unused_since ORDER BY unused_since DESC, id DESC")
+        expired = [
+            blob
+            for position, (blob, since) in enumerate(unused)
+            if position >= UNUSED_BLOBS_MAX or now - since > UNUSED_SECONDS_MAX
+        ]
+        delete_blobs(tx, expired)
+        collect_commits(tx)
+        tx.execute("UPDATE state SET collected_at = ?", (now,))
+    index.db.execute("PRAGMA incremental_vacuum").fetchall()
+    index.shrink_log()
+    return len(expired)

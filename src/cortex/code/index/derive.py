@@ -4,7 +4,7 @@ import msgspec
 
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.compression import compress
-from cortex.code.index import names
+from cortex.code.index import blob_data
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.documents import make_documents
 from cortex.code.languages.registry import WITH_EDGES, lower_file
@@ -35,12 +35,12 @@ def derive_blob(content: bytes, language: str, component: str = "") -> DerivedBl
         return DerivedBlob(BlobSummary(language, size, lines, skip_detail=encoding), documents=documents)
     parsed = lower_file(content, language, component)
     named_units = parsed.units[1:]
-    defined = names.encode_names(names.DEFINED, {unit.name for unit in named_units})
+    defined = blob_data.encode_names(blob_data.DEFINED, {unit.name for unit in named_units})
     error_line = min(parsed.error_lines, default=None)
     return DerivedBlob(
         BlobSummary(language, size, lines, len(named_units), error_line, skip_detail=encoding),
         units=compress(msgspec.msgpack.encode(parsed.units)),
         form=compress(parsed.form),
-        name_tokens=f"{defined} {names.encode_names(names.MENTIONED, parsed.mentions)}",
+        name_tokens=f"{defined} {blob_data.encode_names(blob_data.MENTIONED, parsed.mentions)}",
         documents=make_documents(parsed.units, normalize_source(content)),
     )

@@ -22,7 +22,7 @@ _TEXT_FILES = ("code/index/documents.py", "code/index/terms.py")
 _DERIVING_FILES = (
     "code/index/schema.sql",
     "code/index/derive.py",
-    "code/index/names.py",
+    "code/index/blob_data.py",
     *_TEXT_FILES,
     "code/answers/overview.py",
     "code/units.py",

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from cortex.base.progress import Progress
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.code.index import blob_rows, names
+from cortex.code.index import blob_data, blob_rows
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey, BlobSummary, DerivedBlob, skip_blob
 from cortex.code.index.blob_rows import BlobRow
 from cortex.code.index.index_file import IndexFile
@@ -76,7 +76,7 @@ class BlobIndexer:
                 self._store(derived, len(missing), progress)
             if self.parsed_count - self._merged_at_count >= _MERGE_FILES_MIN and not self._unfinished:
                 with transaction(self.file.db) as tx:
-                    names.merge_segments(tx)
+                    blob_data.merge_segments(tx)
                 self._merged_at_count = self.parsed_count
             if len(missing) >= _PARALLEL_FILES_MIN:
                 self.file.shrink_log()

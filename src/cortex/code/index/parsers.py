@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, nullcontext
 import msgspec
 
 from cortex.base.system.child_main import READY
-from cortex.base.system.limited_process import LimitedProcess
+from cortex.base.system.child_process import LimitedProcess
 from cortex.base.system.machine import count_cores
 from cortex.base.system.process_memory import measure_resident_mb
 from cortex.code.index.blob_data import DerivedBlob, skip_blob

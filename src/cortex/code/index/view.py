@@ -1,18 +1,20 @@
 """The indexed view of one tree, which queries and the resolver read."""
 
-from collections.abc import Collection, Hashable, Iterable, Mapping, MutableMapping
+from array import array
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, MutableMapping
 from contextlib import suppress
+from itertools import chain, compress
+from operator import not_
 from typing import Any
 
 from cortex.base.progress import Progress
 from cortex.base.system import process_memory
-from cortex.code.index import blob_rows, names
+from cortex.code.index import blob_data, blob_rows
 from cortex.code.index.blob_data import BlobKey
-from cortex.code.index.blob_paths import BlobPaths
 from cortex.code.index.blob_rows import BlobRow
-from cortex.code.index.folders import FolderIndex
 from cortex.code.index.indexer import BlobIndexer, make_key
-from cortex.code.index.packed_rows import PackedRows, select_without_row
 from cortex.code.languages.component_names import name_component
 from cortex.code.languages.registry import find_language_rules
 from cortex.code.languages.rules import LanguageRules
@@ -23,8 +25,9 @@ from cortex.code.trees.model import SkippedPath, TreeInfo, name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.units import Unit
 from cortex.errors import Invalid, NotFound, TooLarge
+from cortex.git import paths
 from cortex.git.model import LINK, FileEntry, compare_files
-from cortex.git.packed_files import PackedFiles
+from cortex.git.packed_files import PackedFiles, SortedListing, TreeFiles
 
 _CACHED_UNITS_MAX = 8_000
 _UNITS_SHARE_MIN = 0.4
@@ -33,6 +36,12 @@ _CACHED_NAME_FILES_MAX = 200
 _LARGE_RUN_FILES = 200
 # Files in these languages have no calls, so results need not report that one was skipped.
 _LANGUAGES_WITHOUT_CALLS = {None, "json", "yaml", "toml", "html", "css", "sql", "markdown"}
+
+_PAGE_BLOBS = 32
+
+# Paths are grouped by a hash of their last name, because a list for each name would take 200 bytes a path.
+_NAME_BUCKETS = 2_048
+_AFTER_SLASH = chr(ord("/") + 1)
 
 
 class IndexedTree:
@@ -131,7 +140,7 @@ class IndexedTree:
 
     def select_unparsed(self) -> set[str]:
         """Return the files that are not in `sources`."""
-        return select_without_row(self.tree.files, self.sources)
+        return _select_without_row(self.tree.files, self.sources)
 
     def drop_caches(self) -> None:
         self.memo.clear()
@@ -176,14 +185,14 @@ class IndexedTree:
         ]
 
     def list_unit_names(self) -> Iterable[str]:
-        return names.list_defined(self.db, self.paths_by_blob)
+        return blob_data.list_defined(self.db, self.paths_by_blob)
 
     def list_most_mentioned(self, limit: int) -> list[tuple[str, int]]:
         """Return the symbol names that the most files mention, with their counts. Identical files count once."""
-        return names.rank_mentioned(self.db, self.paths_by_blob, limit)
+        return blob_data.rank_mentioned(self.db, self.paths_by_blob, limit)
 
     def find_files_defining(self, name: str) -> list[str]:
-        return self._find_files(names.DEFINED, name)
+        return self._find_files(blob_data.DEFINED, name)
 
     def skipped(self) -> list[SkippedPath]:
         """List the paths that are not indexed. Their code is missing from results."""
@@ -192,7 +201,7 @@ class IndexedTree:
     # The remaining public methods implement the resolver's `TreeView`.
 
     def files_mentioning(self, key: str) -> list[str]:
-        return self._find_files(names.MENTIONED, key)
+        return self._find_files(blob_data.MENTIONED, key)
 
     def paths(self) -> Iterable[str]:
         return sorted(self.files)
@@ -242,7 +251,7 @@ class IndexedTree:
         recent: dict[tuple[str, str], list[str]] = self.memo.setdefault("files by name", {})
         files = recent.get((role, name))
         if files is None:
-            blobs = names.find_blobs(self.db, role, name)
+            blobs = blob_data.find_blobs(self.db, role, name)
             files = sorted(self.paths_by_blob.list_paths(blobs))
             if len(recent) >= _CACHED_NAMES_MAX * PROCESS_CACHE.share:
                 recent.clear()
@@ -312,3 +321,186 @@ def _may_hide_calls(file: SkippedPath) -> bool:
     if file.reason in {"too_large", "lfs_pointer", "invalid_name"}:
         return detect_indexed_language(file.path) not in _LANGUAGES_WITHOUT_CALLS
     return file.reason == "unreadable"
+
+
+class BlobPaths(Collection[int]):
+    """The row ids that a tree uses, with their paths.
+
+    Row ids are mostly consecutive and have one path each. Pages of paths therefore need a tenth of the memory of a dict
+    of lists.
+    """
+
+    def __init__(self) -> None:
+        # One path of each blob, or "" if the tree does not use the blob.
+        self._pages: dict[int, list[str]] = defaultdict(lambda: [""] * _PAGE_BLOBS)
+        self._further_paths: dict[int, list[str]] = {}
+
+    def __contains__(self, blob: object) -> bool:
+        if not isinstance(blob, int):
+            return False
+        page = self._pages.get(blob // _PAGE_BLOBS)
+        return bool(page and page[blob % _PAGE_BLOBS])
+
+    def __iter__(self) -> Iterator[int]:
+        for number, page in self._pages.items():
+            yield from (blob for blob, path in enumerate(page, number * _PAGE_BLOBS) if path)
+
+    def __len__(self) -> int:
+        return sum(_PAGE_BLOBS - page.count("") for page in self._pages.values())
+
+    def list_paths(self, blobs: Iterable[int]) -> list[str]:
+        """Return all paths of these blobs. Blobs of other trees have none."""
+        paths = []
+        for blob in blobs:
+            page = self._pages.get(blob // _PAGE_BLOBS)
+            if page and (path := page[blob % _PAGE_BLOBS]):
+                paths.append(path)
+                if blob in self._further_paths:
+                    paths += self._further_paths[blob]
+        return paths
+
+    def list_duplicated(self) -> list[int]:
+        """Return the blobs that have several paths."""
+        return list(self._further_paths)
+
+    def add(self, blob: int, path: str) -> None:
+        page = self._pages[blob // _PAGE_BLOBS]
+        if page[blob % _PAGE_BLOBS]:
+            self._further_paths.setdefault(blob, []).append(path)
+        else:
+            page[blob % _PAGE_BLOBS] = path
+
+    def remove(self, blob: int, path: str) -> None:
+        page = self._pages[blob // _PAGE_BLOBS]
+        further = self._further_paths.pop(blob, [])
+        if page[blob % _PAGE_BLOBS] == path:
+            page[blob % _PAGE_BLOBS] = further.pop() if further else ""
+        else:
+            further.remove(path)
+        if further:
+            self._further_paths[blob] = further
+        if not any(page):
+            del self._pages[blob // _PAGE_BLOBS]
+
+
+class _PathsByName:
+    def __init__(self, listed: Iterable[str]) -> None:
+        self._buckets: dict[int, list[str]] = {}
+        for path in listed:
+            self.get_bucket(path).append(path)
+
+    def get_bucket(self, path: str) -> list[str]:
+        return self._buckets.setdefault(hash(path.rpartition("/")[2]) % _NAME_BUCKETS, [])
+
+    def find(self, name: str) -> list[str]:
+        return sorted(path for path in self.get_bucket(name) if path.rpartition("/")[2] == name)
+
+
+class FolderIndex:
+    """An index of files and folders, for the lookups needed to resolve imports. All results are sorted."""
+
+    def __init__(self, files: Iterable[str]) -> None:
+        self._files = sorted(files)
+        # These two are built on first use.
+        self._files_by_name: _PathsByName | None = None
+        self._folders_by_name: _PathsByName | None = None
+
+    def has_folder(self, folder: str) -> bool:
+        prefix = f"{folder}/"
+        position = bisect_left(self._files, prefix)
+        return position < len(self._files) and self._files[position].startswith(prefix)
+
+    def list_files_in(self, folder: str) -> list[str]:
+        prefix = paths.join(folder, "")
+        position = bisect_left(self._files, prefix)
+        files = []
+        while position < len(self._files) and (path := self._files[position]).startswith(prefix):
+            slash = path.find("/", len(prefix))
+            if slash < 0:
+                files.append(path)
+                position += 1
+            else:  # skip this subfolder
+                position = bisect_left(self._files, path[:slash] + _AFTER_SLASH)
+        return files
+
+    def list_files_named(self, name: str) -> list[str]:
+        if self._files_by_name is None:
+            self._files_by_name = _PathsByName(self._files)
+        return self._files_by_name.find(name)
+
+    def list_folders_named(self, name: str) -> list[str]:
+        if self._folders_by_name is None:
+            self._folders_by_name = _PathsByName(paths.list_folders(self._files) - {""})
+        return self._folders_by_name.find(name)
+
+    def add(self, path: str) -> None:
+        position = bisect_left(self._files, path)
+        if path not in self._files[position : position + 1]:
+            self._note_missing_folder(path)
+            self._files.insert(position, path)
+            if self._files_by_name:
+                self._files_by_name.get_bucket(path).append(path)
+
+    def discard(self, path: str) -> None:
+        position = bisect_left(self._files, path)
+        if path in self._files[position : position + 1]:
+            del self._files[position]
+            self._note_missing_folder(path)
+            if self._files_by_name:
+                self._files_by_name.get_bucket(path).remove(path)
+
+    def _note_missing_folder(self, path: str) -> None:
+        """Drop the folder names if this file's folder is about to appear, or has just gone."""
+        if "/" in path and not self.has_folder(paths.parent(path)):
+            self._folders_by_name = None
+
+
+# The row id of each parsed file in a large tree. This takes 4 bytes a file, and a dict takes 60.
+
+
+class PackedRows(MutableMapping[str, int]):
+    """A mapping from paths to positive row ids, stored by their position in a listing."""
+
+    def __init__(self, listing: SortedListing) -> None:
+        self.listing = listing
+        self._listed = array("I", [0]) * len(listing.paths)
+        self._listed_count = 0
+        self._unlisted: dict[str, int] = {}
+
+    def __len__(self) -> int:
+        return self._listed_count + len(self._unlisted)
+
+    def __iter__(self) -> Iterator[str]:
+        return chain(compress(self.listing.paths, self._listed), self._unlisted)
+
+    def __getitem__(self, path: str) -> int:
+        position = self.listing.find(path)
+        if position is not None and self._listed[position]:
+            return self._listed[position]
+        return self._unlisted[path]
+
+    def __setitem__(self, path: str, row: int) -> None:
+        position = self.listing.find(path)
+        if position is None:
+            self._unlisted[path] = row
+        else:
+            self._listed_count += not self._listed[position]
+            self._listed[position] = row
+
+    def __delitem__(self, path: str) -> None:
+        position = self.listing.find(path)
+        if position is not None and self._listed[position]:
+            self._listed[position] = 0
+            self._listed_count -= 1
+        else:
+            del self._unlisted[path]
+
+    def list_vacant(self) -> Iterator[str]:
+        """Yield the listed paths that have no row id."""
+        return compress(self.listing.paths, map(not_, self._listed))
+
+
+def _select_without_row(files: TreeFiles, rows: Mapping[str, int]) -> set[str]:
+    if isinstance(files, PackedFiles) and isinstance(rows, PackedRows) and files.listing is rows.listing:
+        return {path for path in chain(rows.list_vacant(), files.changes) if path in files and path not in rows}
+    return files.keys() - rows.keys()

@@ -9,10 +9,15 @@ from tree_sitter import Tree
 
 from cortex.code.form.lowering import Lowering
 from cortex.code.languages.javascript.parsing import parse_javascript
-from cortex.code.languages.outlines.markdown import read_markdown
 from cortex.code.languages.outlines.outline import OutlineFormat, outline_file
-from cortex.code.languages.outlines.sql import read_sql
-from cortex.code.languages.outlines.syntax_trees import read_css, read_html, read_keys, read_shell
+from cortex.code.languages.outlines.syntax_trees import (
+    read_css,
+    read_html,
+    read_keys,
+    read_markdown,
+    read_shell,
+    read_sql,
+)
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.languages.typed.reparsing import has_unmatched_brackets, parse_c, parse_csharp, parse_kotlin
 from cortex.code.languages.workarounds import parse_with_workarounds

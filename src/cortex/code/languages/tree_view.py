@@ -2,7 +2,7 @@
 
 import posixpath
 from collections import defaultdict
-from collections.abc import Collection, Hashable, Iterable, Mapping
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from typing import Protocol
 
 from cortex.code.units import ParsedFile
@@ -95,3 +95,23 @@ class MemoryTree:
 
     def read_file(self, path: str) -> bytes | None:
         return self.contents.get(path)
+
+
+# Path helpers for finding modules. The root of a tree is the empty string.
+
+
+def join_path(*parts: str) -> str:
+    """Join and normalize paths. A result outside the tree starts with `..` or `/`, so it matches no file."""
+    joined = posixpath.normpath(posixpath.join(*parts))
+    return "" if joined == "." else joined
+
+
+def list_ancestors(path: str) -> Iterator[str]:
+    """Yield the folders above a path, from the nearest to the root."""
+    while path:
+        path = path.rpartition("/")[0]
+        yield path
+
+
+def count_shared_folders(first: str, second: str) -> int:
+    return len(set(list_ancestors(first)) & set(list_ancestors(second)))

@@ -7,7 +7,6 @@ from itertools import accumulate
 
 from msgspec.structs import replace
 
-from cortex.code.merge.clean import merge_cleanly
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.diff import diff_lines, match_items
 from cortex.code.merge.gates.references import find_broken_references
@@ -16,7 +15,7 @@ from cortex.code.merge.tokens import compile_word, measure_indentation
 from cortex.code.merge.tree.merger import TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
 from cortex.code.merge.units import UnitFinder
-from cortex.code.merge.variants import MergeVariants
+from cortex.code.merge.variants import MergeVariants, merge_cleanly
 from cortex.code.merge.versions import Three, Unmergeable
 from cortex.errors import ParseError
 

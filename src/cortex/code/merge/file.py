@@ -1,17 +1,18 @@
 """The merge of one file, from the bytes of its three versions to a `FileMerge`."""
 
 import re
+from collections import Counter
 from collections.abc import Callable, Container, Iterator
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from cortex.code.merge.auto_resolved import find_auto_resolved, outline_conflicts
 from cortex.code.merge.blocks import merge_blocks
-from cortex.code.merge.clean import merge_cleanly
 from cortex.code.merge.conflicts import add_proposals, describe_conflicts, make_conflict
 from cortex.code.merge.deadline import MERGE_SECONDS_MAX, limit_time
-from cortex.code.merge.diff import is_ambiguous, merge_lines
+from cortex.code.merge.diff import find_edits, is_ambiguous, match_items, merge_lines, split_lines
 from cortex.code.merge.gates.additions import find_competing_additions, find_double_increments
 from cortex.code.merge.gates.contracts import find_broken_contracts
 from cortex.code.merge.gates.integrity import check_syntax
@@ -21,10 +22,8 @@ from cortex.code.merge.git_merge import GitMerge, merge_with_git
 from cortex.code.merge.interference import find_interferences
 from cortex.code.merge.line_formats import find_line_format
 from cortex.code.merge.lock_files import advise_on_lock_file
-from cortex.code.merge.repeated import find_merged_side
 from cortex.code.merge.results import FileMerge, LineSpan, MergeMethod, MergeWarning, TextFormat
-from cortex.code.merge.text_formats import decode_result, decode_versions, is_misencoded
-from cortex.code.merge.tree.merger import TreeMerger
+from cortex.code.merge.tree.merger import SettlingMerger, TreeMerger
 from cortex.code.merge.tree.nodes import MergeNode, parse_root
 from cortex.code.merge.variants import (
     MergeVariants,
@@ -32,8 +31,10 @@ from cortex.code.merge.variants import (
     build_placement_variants,
     build_rival_variants,
     build_variants,
+    merge_cleanly,
 )
 from cortex.code.merge.versions import Three, Unmergeable
+from cortex.code.syntax.decoding import detect_encoding, is_binary
 from cortex.code.syntax.detection import detect_language
 from cortex.errors import ParseError
 
@@ -92,7 +93,7 @@ def _merge_contents(contents: Three[bytes], merge_texts: Callable[[Three[bytes],
     try:
         if max(contents.map(len)) > TEXT_BYTES_MAX:
             raise Unmergeable("binary", f"both sides changed a file of more than {TEXT_BYTES_MAX:,} bytes")
-        texts, text_format = decode_versions(contents)
+        texts, text_format = _decode_versions(contents)
     except Unmergeable as refusal:
         return _refuse_whole_file(contents.map(lambda content: content.decode("latin-1")), refusal)
     return merge_texts(texts, text_format)
@@ -118,7 +119,7 @@ def _compare_with_git(merge: FileMerge, texts: Three[bytes], by_git: GitMerge | 
     if by_git is None or not by_git.results or merge.conflicts:
         return merge
     content = by_git.results[0]
-    if is_misencoded(content, merge.text_format):
+    if _is_misencoded(content, merge.text_format):
         refusal = Unmergeable("broken", "one side changed the file's encoding, and the other added text in the old one")
         return replace(_merge_by_lines(texts, refusal), text_format=merge.text_format)
     if merge.content == content:
@@ -195,7 +196,7 @@ def _merge_source(
     variants = None
     refusals = list(find_broken_references(roots, package_names))
     if not refusals:
-        if by_git is None and (side := find_merged_side(roots, path)) is not None:
+        if by_git is None and (side := _find_merged_side(roots, path)) is not None:
             return FileMerge(parts=(side.decode(),), method="syntax", warnings=warnings)
         objection = None if by_git is None else _find_objection(roots, by_git)
         method: MergeMethod = "lines"
@@ -248,3 +249,160 @@ def _refuse_changed_lines(texts: Three[bytes], text_format: TextFormat, reason: 
 def _refuse_whole_file(texts: Three[str], refusal: Unmergeable) -> FileMerge:
     spans = texts.map(lambda text: LineSpan(1, text.count("\n")))
     return FileMerge(parts=(make_conflict(1, refusal, texts, spans),), method="trivial")
+
+
+# Detection of a side that was already merged in, so that merging it again changes nothing. A heuristic removes the
+# other side's edits. The guess is confirmed if merging those edits again gives the same text.
+
+
+def _find_merged_side(roots: Three[MergeNode], path: str) -> bytes | None:
+    """Return a side's text if it already is the result of a clean merge with the other side. Otherwise return None."""
+    base, ours, theirs = roots
+    merged = [side.source for side, other in ((ours, theirs), (theirs, ours)) if _contains(base, side, other, path)]
+    return merged[0] if len(merged) == 1 else None
+
+
+def _contains(base: MergeNode, side: MergeNode, other: MergeNode, path: str) -> bool:
+    before, after, edited = (set(_list_lines(root)) for root in (base, side, other))
+    new_lines = edited - before
+    has_most_new_lines = 2 * len(new_lines & after) > len(new_lines)
+    versions = Three(base, side, other)
+    if not has_most_new_lines or _keeps_deleted_lines(versions) or _changes_deleted_code(versions):
+        return False
+    for text in _guess_earlier_texts(base, side, other):
+        earlier = parse_root(text, base.language)
+        for roots in (Three(base, earlier, other), Three(base, other, earlier)):
+            with suppress(Unmergeable):
+                if merge_cleanly(roots, TreeMerger(path))[0] == side.source:
+                    return True
+    return False
+
+
+def _list_lines(root: MergeNode) -> list[bytes]:
+    return list(filter(None, (line.strip(b" \t,") for line in split_lines(root.source))))
+
+
+def _keeps_deleted_lines(roots: Three[MergeNode]) -> bool:
+    """Check whether ours still has a line that theirs deleted. Repeating the merge would treat it as newly added.
+
+    A line that theirs also has elsewhere, such as `try {`, counts only at its old position.
+    """
+    lines = roots.map(_list_lines)
+    base, ours, theirs = lines.map(Counter)
+    surplus = {line for line in base - theirs if ours[line] > theirs[line]}
+    if not surplus <= theirs.keys():
+        return True
+    in_ours, in_theirs = (dict(match_items(lines.base, side)) for side in (lines.ours, lines.theirs))
+    return any(lines.base[row] in surplus for row in in_ours.keys() - in_theirs.keys())
+
+
+def _changes_deleted_code(roots: Three[MergeNode]) -> bool:
+    """Check whether ours changed code that theirs deleted. Repeating the merge would treat it as newly added."""
+    base, ours, theirs = roots.map(lambda root: [line for line in split_lines(root.source) if line.strip()])
+    deletions = {new.start for _, new in find_edits(base, theirs) if new.start == new.stop}
+    if any(old.start in deletions for old, _ in find_edits(theirs, ours)):
+        return True
+    merger = SettlingMerger(TreeMerger(), "ours")
+    with suppress(Unmergeable):
+        merger.merge_roots(roots)
+    return any(refusal.kind == "deleted_and_changed" and places.ours for refusal, places in merger.refusals)
+
+
+def _guess_earlier_texts(base: MergeNode, side: MergeNode, other: MergeNode) -> Iterator[bytes]:
+    yield _revert_lines(*(split_lines(root.source) for root in (base, side, other)))
+    with suppress(Unmergeable):
+        yield TreeMerger().merge_roots(Three(other, side, base))
+
+
+def _revert_lines(base: list[bytes], side: list[bytes], other: list[bytes]) -> bytes:
+    """Return `side` without the edits that turn `base` into `other`, even if they are adjacent to its own edits."""
+    places = dict(match_items(other, side))
+    slots = [[line] for line in side]
+    for old, new in find_edits(base, other):
+        added = [places[row] for row in range(new.start, new.stop) if row in places]
+        for place in added:
+            slots[place] = []
+        if added or new.stop in places:
+            slots[added[0] if added else places[new.stop]][:0] = base[old]
+    return b"\n".join(line for slot in slots for line in slot)
+
+
+def _decode_versions(contents: Three[bytes]) -> tuple[Three[bytes], TextFormat]:
+    """Return each version as UTF-8 lines that end in LF, and the format for the result. Raises Unmergeable."""
+    if any(contents.map(is_binary)):
+        raise Unmergeable("binary", "both sides changed a binary file")
+    texts, encoding = _decode(contents)
+    has_mark = _merge_property(texts.map(lambda text: text.startswith("\ufeff")), default=False)
+    texts = texts.map(lambda text: text.removeprefix("\ufeff"))
+    texts, line_end = _normalize_line_ends(texts)
+    omits_last = _merge_property(texts.map(lambda text: not text.endswith("\n") if text else None), default=False)
+    texts = texts.map(lambda text: text and text.removesuffix("\n") + "\n")
+    return texts.map(str.encode), TextFormat(
+        encoding=encoding,
+        byte_order_mark=has_mark and encoding.startswith("utf"),
+        line_end=line_end,
+        omits_last_line_end=omits_last,
+    )
+
+
+def decode_result(content: bytes, text_format: TextFormat) -> bytes:
+    """Return git's merge of the versions in the form that `_decode_versions` gives them."""
+    text = content.decode(text_format.encoding, "replace").removeprefix("\ufeff").replace(text_format.line_end, "\n")
+    return (text and text.removesuffix("\n") + "\n").encode()
+
+
+def _is_misencoded(content: bytes, text_format: TextFormat) -> bool:
+    return content.decode(text_format.encoding, "replace").encode(text_format.encoding, "replace") != content
+
+
+def _merge_property[T](values: Three[T | None], default: T) -> T:
+    """Merge one format property. None means unknown, such as the line ending of a file with no line break."""
+    changed = {value for value in (values.ours, values.theirs) if value is not None and value != values.base}
+    if len(changed) == 1:
+        return changed.pop()
+    return default if values.base is None else values.base
+
+
+def _normalize_line_ends(texts: Three[str]) -> tuple[Three[str], str]:
+    if any(0 < text.count("\r\n") < text.count("\n") for text in texts):
+        return texts, "\n"  # With mixed line ends each CR stays part of its line.
+    line_ends = texts.map(lambda text: next((end for end in ("\r\n", "\n", "\r") if end in text), None))
+    normalized = Three(*(text.replace(end or "\n", "\n") for text, end in zip(texts, line_ends, strict=True)))
+    return normalized, _merge_property(line_ends, default="\n")
+
+
+def _decode(contents: Three[bytes]) -> tuple[Three[str], str]:
+    encodings = contents.map(_find_lossless_encoding)
+    if "latin-1" in encodings:
+        # Latin-1 and cp1252 are both guesses for non-Unicode text. A single byte can change the guess.
+        encodings = encodings.map(lambda name: "latin-1" if name == "cp1252" else name)
+    texts = Three(*(content.decode(name or "ascii") for content, name in zip(contents, encodings, strict=True)))
+    encoding = _merge_property(encodings, default="utf-8")
+    if encodings.base in {"utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"} and None in encodings:
+        encoding = "utf-8"  # A side converted the file, and it happens to be ASCII.
+    in_use = {name for name in encodings if name}
+    if len(in_use) > 1 and not all(name.startswith("utf") for name in in_use) and not _is_converted(texts, encoding):
+        raise Unmergeable("binary", f"the versions have different encodings: {', '.join(sorted(in_use))}")
+    return texts, encoding
+
+
+def _is_converted(texts: Three[str], encoding: str) -> bool:
+    """Check whether a side converted the file to `encoding` without loss.
+
+    A non-ASCII character that all versions share confirms that the encodings were detected correctly.
+    """
+    base, ours, theirs = texts.map(lambda text: set(text) - {"\ufeff"})
+    needed = "".join(ours | theirs)
+    return not "".join(base & ours & theirs).isascii() and needed.encode(encoding, "replace").decode(encoding) == needed
+
+
+def _find_lossless_encoding(content: bytes) -> str | None:
+    """Return an encoding that round-trips the content, or None for ASCII, which is compatible with any encoding."""
+    if content.isascii() and b"\0" not in content:
+        return None
+    encoding = detect_encoding(content)
+    if content.decode(encoding, "replace").encode(encoding, "replace") == content:
+        return encoding
+    if b"\0" in content:
+        raise Unmergeable("binary", f"both sides changed a file that is not valid {encoding}")
+    return "latin-1"

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from cortex.base import fences
-from cortex.code.merge.file_names import match_name
+from cortex.code.merge.lock_files import match_name
 from cortex.code.merge.tree.entries.expressions import fold_spelling, normalize
 from cortex.code.merge.tree.entries.items import read_item, read_package
 from cortex.code.merge.tree.entries.model import ListEntry, UrlPattern, warns_of_order

@@ -1,8 +1,8 @@
 """Generated lock files. Their entries depend on each other, so they are never merged by syntax."""
 
 import re
+from fnmatch import fnmatchcase
 
-from cortex.code.merge.file_names import match_name
 from cortex.code.merge.versions import Three
 
 _COMMANDS = {
@@ -37,6 +37,8 @@ _COMMANDS = {
     "*.lock *.lockfile *[-._]lock.json *[-._]lock.yaml *[-._]lock.yml *[-._]lock.toml": "",
 }
 
+_WILDCARD = re.compile(r"[*?]|\[.*?\]")
+
 
 def list_lock_file_patterns() -> list[str]:
     return " ".join(_COMMANDS).split()
@@ -65,3 +67,8 @@ def is_regenerated(contents: Three[bytes]) -> bool:
 def _list_entries(content: bytes) -> set[bytes]:
     # The hash of the manifest differs in all three versions.
     return {line.strip(b" \t,") for line in content.splitlines() if not re.search(rb"content[-_]hash", line)}
+
+
+def match_name(name: str, pattern: str) -> bool:
+    """Match like `fnmatchcase`. Literal parts go first, since compiling every pattern takes longer than most merges."""
+    return all(part in name for part in _WILDCARD.split(pattern)) and fnmatchcase(name, pattern)

@@ -22,7 +22,7 @@ from cortex.db.connect import Tx, connect, query_value
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory.anchors import stored
-from cortex.memory.anchors.lines import format_anchors
+from cortex.memory.anchors.stored import format_anchors
 from cortex.memory.anchors.with_later import group_lines
 from cortex.memory.gate.sources import build_sources, hide_copies, withhold_reasons
 from cortex.memory.gate.time_view import TimeView, compute_effective_now

@@ -1,13 +1,17 @@
 """The operations that search code."""
 
+import logging
 import re
+import threading
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from msgspec.structs import asdict, replace
 
 from cortex.base.plurals import format_count
-from cortex.code.ops.embedding import EMBEDDING_PHRASES, embed_later, embed_now, find_space, get_embedder
-from cortex.code.ops.running import run_job
+from cortex.code.jobs import JobCaller
+from cortex.code.ops.running import describe_caller, open_client, run_job, run_jobs
 from cortex.code.search.jobs import (
     QUERY_CHARS_MAX,
     SYNTAX_MODES,
@@ -19,13 +23,20 @@ from cortex.code.search.jobs import (
     RunCodeSearch,
     SearchCode,
     SearchSemantic,
+    TextBatch,
+    VectorSpace,
 )
 from cortex.code.search.text import format_embedded, format_hits, shorten_hits
-from cortex.code.worker.embedding import quantize_vector
+from cortex.code.worker import embedding
+from cortex.code.worker.embedding import EmbeddingState, EmbeddingTicket, TreeEmbedder, quantize_vector
+from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError, Invalid, Unavailable
 from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Output, Serving, Tool, operation
+
+if TYPE_CHECKING:
+    from cortex.memory.embed.embedder import Vectors
 
 _HIDDEN = ("deadline_ms", "wait")
 _HITS = Output(text=format_hits, shorten=shorten_hits, shortens_text_separately=True)
@@ -41,6 +52,16 @@ _search_operation = partial(
     serving=Serving(slow=True),
     output=_HITS,
 )
+
+STOP_SECONDS = 10
+# For each result of `embed_later`, the end of a sentence about the symbols without vectors.
+EMBEDDING_PHRASES: dict[EmbeddingState | None, str] = {
+    "running": "are being embedded in the background; `cortex code embed` waits for them",
+    "queued": "will be embedded in the background after another tree; `cortex code embed` embeds them now",
+    None: "need `cortex code embed`",
+}
+
+logger = logging.getLogger("cortex.code.search")
 
 
 @_search_operation(
@@ -105,9 +126,9 @@ async def embed_code(ctx: Context, request: EmbedCode) -> EmbeddedTree:
 
     The first search starts the same work in the background. An interrupted run resumes.
     """
-    embedder = get_embedder(ctx)
-    job = ExchangeVectors(**asdict(request), space=await find_space(embedder))
-    batch, refused = await embed_now(ctx, embedder, job, lambda tree: (tree.embed_all(ctx.progress), tree.refused))
+    embedder = _get_embedder(ctx)
+    job = ExchangeVectors(**asdict(request), space=await _find_space(embedder))
+    batch, refused = await _embed_now(ctx, embedder, job, lambda tree: (tree.embed_all(ctx.progress), tree.refused))
     if error := next(iter(refused.values()), None):
         raise Unavailable(f"cannot embed {format_count(len(refused), 'symbol')}: {error.message}", error.hint)
     return EmbeddedTree(tree=batch.tree, vectors=batch.vectors)
@@ -117,7 +138,7 @@ async def _search(ctx: Context, search: SearchCode) -> CodeHits:
     job = RunCodeSearch(workspace=search.workspace, tree=search.tree, deadline_ms=search.deadline_ms, search=search)
     if search.mode in ("words", *SYNTAX_MODES):
         return await run_job(ctx, job)
-    embedder = get_embedder(ctx)
+    embedder = _get_embedder(ctx)
     try:
         return await _search_with_vectors(ctx, embedder, job)
     except CortexError as error:
@@ -149,12 +170,12 @@ async def _find_exact_text(ctx: Context, search: SearchCode) -> CodeHits | None:
 
 async def _search_with_vectors(ctx: Context, embedder: EmbedderHandle, job: RunCodeSearch) -> CodeHits:
     search = job.search
-    space = await find_space(embedder)
+    space = await _find_space(embedder)
     exchange = ExchangeVectors(workspace=job.workspace, tree=job.tree, space=space)
     if search.wait:
-        await embed_now(ctx, embedder, exchange, lambda tree: tree.embed_all(ctx.progress))
+        await _embed_now(ctx, embedder, exchange, lambda tree: tree.embed_all(ctx.progress))
     timed = replace(exchange, deadline_ms=job.deadline_ms)
-    text = (await embed_now(ctx, embedder, timed, lambda tree: tree.embed_urgent(search))).query_text
+    text = (await _embed_now(ctx, embedder, timed, lambda tree: tree.embed_urgent(search))).query_text
     vector = None if text is None else quantize_vector(await embedder.embed_query(text))
     is_readable = text is None or search.mode == "meaning" or embedder.knows_words(text)
     hits = await run_job(ctx, replace(job, space=space, query_vector=vector, needs_words=not is_readable))
@@ -175,3 +196,75 @@ def _add_note(hits: CodeHits, note: str) -> CodeHits:
 
 
 OPERATIONS = (search_code, search_semantic, find_similar, embed_code)
+
+
+def _get_embedder(ctx: Context) -> EmbedderHandle:
+    """Return the embedder used for facts, or a new one if the command has not opened the database."""
+    return ctx.semantic_index.embedder if ctx.semantic_index else EmbedderHandle(ctx.settings)
+
+
+async def _find_space(embedder: EmbedderHandle) -> VectorSpace:
+    """Return the embedder's name and dimension. Raises a CortexError if it cannot be used."""
+    if (reason := embedder.explain_unavailable()) is not None:
+        raise Unavailable(reason)
+    dimension = embedder.dimension or len(await embedder.embed_query("code"))
+    return VectorSpace(embedder.name or "", dimension)
+
+
+async def _embed_now[T](
+    ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors, work: Callable[[TreeEmbedder], T]
+) -> T:
+    return await run_jobs(ctx, lambda run: work(TreeEmbedder(job, run, embedder.embed_documents)))
+
+
+def embed_later(ctx: Context, embedder: EmbedderHandle, job: ExchangeVectors) -> EmbeddingState | None:
+    """Add the tree to the queue for background embedding. Return its state, or None if it cannot be added."""
+    # If the workspace is deleted in the meantime, the background job must not register it again.
+    caller = replace(describe_caller(ctx.caller), may_register=False)
+    try:
+        ticket = EmbeddingTicket(WorkerFiles(ctx.settings.code_folder), caller, job)
+        state: EmbeddingState = "queued" if ticket.must_wait() else "running"
+        if ticket.is_taken():
+            return state
+        if ticket.is_queue_full() or (ctx.resource_guard and ctx.resource_guard.tight):
+            return None
+        if ctx.caller.face == "cli":
+            return state if embedding.start_embedder_process(ctx.settings, caller, job) else None
+    except OSError:  # This can happen in a sandbox. The response then says that embedding is not running.
+        return None
+    _start_thread(ctx, embedder, caller, job, ticket)
+    return state
+
+
+def _start_thread(
+    ctx: Context, embedder: EmbedderHandle, caller: JobCaller, job: ExchangeVectors, ticket: EmbeddingTicket
+) -> None:
+    client = open_client(ctx)
+    stopping = threading.Event()
+
+    def check_allowed() -> None:
+        if stopping.is_set() or (ctx.resource_guard and ctx.resource_guard.tight):
+            raise Unavailable("the process is shutting down, or is low on memory or disk space")
+
+    def exchange(job: ExchangeVectors) -> TextBatch:
+        check_allowed()
+        return client.run(job, caller, is_cancelled=stopping.is_set)
+
+    def embed(texts: Sequence[str]) -> Iterator[tuple[str, Vectors | CortexError]]:
+        for outcome in embedder.embed_documents(texts):
+            check_allowed()
+            yield outcome
+
+    def embed_in_background() -> None:
+        try:
+            ticket.run_in_turn(TreeEmbedder(job, exchange, embed).embed_all, lambda: not stopping.is_set())
+        except (CortexError, OSError) as error:  # the next search restarts the embedding, or reports the same error
+            logger.info("embedding code stopped: %s", error)
+
+    def stop() -> None:
+        stopping.set()
+        thread.join(STOP_SECONDS)
+
+    thread = threading.Thread(target=embed_in_background, name="cortex-code-embed", daemon=True)
+    thread.start()
+    ctx.ending.insert(0, stop)  # must run before the client is closed

@@ -15,8 +15,7 @@ from cortex.code.answers.steps import UnitStep
 from cortex.code.answers.text import escape_closing_tags
 from cortex.code.locks.leases import LockHolder, LockTarget, list_leases
 from cortex.code.merge.worktree.moved_symbols import SymbolMove, pair_moves
-from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, quote_name
-from cortex.code.sessions.peers import list_peers
+from cortex.code.sessions.collisions import CHANGE_VERBS, CollisionSearch, list_peers, quote_name
 from cortex.code.testing import is_test_code
 from cortex.code.trees.tree import Tree
 from cortex.code.units import MODULE_UNIT, UnitId

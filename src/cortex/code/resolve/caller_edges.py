@@ -6,6 +6,7 @@ from itertools import chain, islice
 from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
+from cortex.code.form.expressions import find_last_name
 from cortex.code.resolve.call_edges import SiteLinker
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.resolve.evaluate import values as v
@@ -22,7 +23,6 @@ from cortex.code.resolve.evaluate.overloads import has_wrong_count
 from cortex.code.resolve.evaluate.solver import Site, Solver
 from cortex.code.resolve.evaluate.targets import find_targets
 from cortex.code.resolve.guesses import UNLIKELY_EDGES_MAX, is_unknown, may_accept_call, may_refer_to
-from cortex.code.resolve.handovers import is_handed_over, is_inert_use
 from cortex.code.resolve.hierarchy import find_outside_trait, list_overridden, may_dispatch, may_replace_member
 from cortex.code.resolve.rust.creations import find_creation_edges
 
@@ -30,6 +30,8 @@ from cortex.code.resolve.rust.creations import find_creation_edges
 # found by name, and as many found by value flow. Other calls are reported as possible.
 FOLLOWED_CANDIDATES_MAX = 12
 FALLBACK_EDGES_MAX = 50
+
+_CARRIERS = (ex.MappingExpr, ex.SequenceExpr, ex.UnionExpr, ex.DeclaredExpr)
 
 
 def find_caller_edges(
@@ -189,11 +191,11 @@ def _link_handovers(search: CallSearch, *, has_callers: bool) -> Iterator[CodeEd
     solver = search.solver
     definition = search.definition
     for site in search.escapes:
-        if not is_inert_use(solver, site):
+        if not _is_inert_use(solver, site):
             yield SiteLinker(solver, site).link(definition, "possible", "callback")
     path = definition.path
     scope = solver.scope(definition)
-    if not has_callers and is_handed_over(solver, (path, scope.start)):
+    if not has_callers and _is_handed_over(solver, (path, scope.start)):
         source = solver.unit_id(path, scope.parent or 0)
         target = solver.unit_id(path, definition.scope)
         yield CodeEdge(source, target, solver.form(path).unit(scope.unit).line, "possible", "callback")
@@ -249,3 +251,51 @@ def _may_implement(solver: Solver, called: v.FunctionValue, method: Definition) 
         and any("structural" in solver.scope(cls).flags for cls in list_declaring_classes(solver, called))
         and any(isinstance(form.expression(index), ex.MappingExpr) for index in form.list_consumers(scope.start))
     )
+
+
+def _is_inert_use(solver: Solver, site: Site) -> bool:
+    """Check whether a use of a function only exports or unpacks it, or reads a property that was set on it."""
+    form = solver.form(site[0])
+    rules = solver.rules(site[0])
+    if not rules.module_value:
+        return False
+    use = form.expression(site[1])
+    match _list_destinations(solver, site)[-1:]:
+        case [ex.AssignExpr(name=name)] if isinstance(use, ex.AttributeExpr) and use.name == name:
+            # The variable has the function's name, so the search by name finds its uses.
+            return True
+        case [ex.AssignExpr(name=name, scope=0)]:
+            is_alias = isinstance(form.expression(form.list_consumers(site[1])[0]), ex.AssignExpr)
+            return is_alias or name in (rules.default_export, rules.module_value)
+        case [ex.StoreExpr(owner=owner)]:
+            return find_last_name(form.expression, owner) == rules.module_value
+        case [ex.AttributeExpr(name=name)]:
+            return "." + name not in rules.library_results
+    return False
+
+
+def _is_handed_over(solver: Solver, site: Site) -> bool:
+    """Check whether a function is passed, returned or stored on an external object right where it is defined."""
+    for destination in _list_destinations(solver, site):
+        if isinstance(destination, ex.CallExpr) and destination.kind == "call":
+            return True
+        if isinstance(destination, ex.ReturnExpr | ex.StoreItemExpr):
+            return True
+        if isinstance(destination, ex.StoreExpr):
+            owners = solver.evaluate(site[0], destination.owner)
+            return any(isinstance(owner, v.UnknownValue | v.OutsideValue) for owner in owners)
+    return False
+
+
+def _list_destinations(solver: Solver, site: Site) -> list[ex.Expression]:
+    form = solver.form(site[0])
+    carriers = [site[1]]
+    destinations = []
+    for carrier in carriers:
+        for index in form.list_consumers(carrier):
+            expression = form.expression(index)
+            if not isinstance(expression, _CARRIERS):
+                destinations.append(expression)
+            elif index not in carriers:
+                carriers.append(index)
+    return destinations

@@ -5,7 +5,7 @@ types contradict, in a language in which a cast can defeat them. Those are repor
 """
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.resolve.evaluate import classes
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import Definition, is_local, list_declaring_classes

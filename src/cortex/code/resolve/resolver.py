@@ -8,6 +8,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Hashable, Iterable, Iterator
 
 from cortex.code.form import expressions as ex
+from cortex.code.form import keys
 from cortex.code.form.keys import join_names
 from cortex.code.languages import registry
 from cortex.code.languages.tree_view import TreeView
@@ -15,13 +16,15 @@ from cortex.code.resolve import hierarchy
 from cortex.code.resolve.cache import PROCESS_CACHE, ResolverCache
 from cortex.code.resolve.call_edges import find_callee_edges
 from cortex.code.resolve.caller_edges import find_caller_edges
-from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeList
+from cortex.code.resolve.edges import CERTAINTIES, CallGraph, Certainty, CodeEdge, EdgeKind, EdgeList
+from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.call_sites import Definition, list_common_names
 from cortex.code.resolve.evaluate.evaluators import EVALUATORS
-from cortex.code.resolve.evaluate.solver import ResolutionTimeout, RulesLookup, Solver
+from cortex.code.resolve.evaluate.modules import find_import_candidates, find_module
+from cortex.code.resolve.evaluate.names import look_up
+from cortex.code.resolve.evaluate.solver import ResolutionTimeout, RulesLookup, Site, Solver
 from cortex.code.resolve.evaluate.static.namesakes import find_declared_function
 from cortex.code.resolve.evaluate.values import FunctionValue
-from cortex.code.resolve.imports import find_import_edges, find_importer_edges
 from cortex.code.resolve.references import find_reference_edges, find_variable_calls
 from cortex.code.resolve.rust.evaluators import RUST_EVALUATORS
 from cortex.code.units import MODULE_UNIT, UnitId
@@ -96,10 +99,10 @@ class Resolver:
         return self._run_query(_query_definition, (unit, hierarchy.find_overrider_edges), deadline)
 
     def imports(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        return self._run_query(find_import_edges, (path,), deadline)
+        return self._run_query(_find_import_edges, (path,), deadline)
 
     def importers(self, path: str, *, deadline: float | None = None) -> EdgeList:
-        return self._run_query(find_importer_edges, (path,), deadline)
+        return self._run_query(_find_importer_edges, (path,), deadline)
 
     def qualified_name(self, unit: UnitId) -> str:
         """Return a symbol's name in the call graph, such as `shop.cart.Cart.total`."""
@@ -247,3 +250,90 @@ def _find_graph_calls(solver: Solver, path: str, possible: bool) -> Iterable[Cod
 
 def _rank_edge(edge: CodeEdge) -> tuple[int, bool]:
     return CERTAINTIES.index(edge.certainty), edge.kind != "overload"
+
+
+# Edges between files. Each goes from the symbol that contains an import to the imported file's module symbol.
+
+
+def _find_import_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
+    """Find a file's imports. With shared namespaces, the first use of another file also counts as an import."""
+    form = solver.form(path)
+    sites = form.list_by_key(keys.IMPORTS)
+    if _has_implicit_imports(solver, path):
+        sites += [index for index, one in form.read_scope(0) if isinstance(one, ex.NameExpr)]
+    return _link_files(solver, [(path, index) for index in sites])
+
+
+def _find_importer_edges(solver: Solver, path: str) -> Iterator[CodeEdge]:
+    rules = solver.rules(path)
+    sites = set(find_import_candidates(solver, path))
+    names = {word for word in rules.import_words(path) if word}
+    if _has_implicit_imports(solver, path):
+        names.update(_list_shared_names(solver, path))
+    for name in sorted(names):
+        sites.update(solver.find_sites(name, path), solver.find_sites(keys.IMPORT + name, path))
+    expressions = {site: solver.form(site[0]).expression(site[1]) for site in sorted(sites)}
+    candidates = [site for site, one in expressions.items() if isinstance(one, ex.ImportExpr)]
+    if _has_implicit_imports(solver, path):
+        candidates += [site for site, one in expressions.items() if isinstance(one, ex.NameExpr)]
+    return (edge for edge in _link_files(solver, candidates) if edge.target and edge.target.path == path)
+
+
+def _has_implicit_imports(solver: Solver, path: str) -> bool:
+    """Check whether using a shared name creates a dependency. In C and C++, only included headers do."""
+    rules = solver.rules(path)
+    return (rules.shared_namespaces and not rules.has_prototypes) or rules.has_auto_imports(path)
+
+
+def _list_shared_names(solver: Solver, path: str) -> list[str]:
+    form = solver.form(path)
+    rules = solver.rules(path)
+    scopes = [form.scope(index) for index in range(form.scope_count)]
+    return [*rules.list_default_names(path)] + [
+        name
+        for scope in scopes
+        if scope.namespace is not None or (scope.parent is None and rules.has_auto_imports(path))
+        for name, bindings in scope.bindings.items()
+        if bindings[-1].visibility == "scope"
+    ]
+
+
+def _link_files(solver: Solver, sites: list[Site]) -> Iterator[CodeEdge]:
+    linked = set()
+    for path, index in sites:
+        solver.check_deadline()
+        use = solver.form(path).expression(index)
+        assert isinstance(use, ex.ImportExpr | ex.NameExpr)
+        bindings = look_up(solver, path, index, use)
+        source = solver.unit_id(path, use.scope)
+        if isinstance(use, ex.NameExpr):
+            files = {
+                one.path
+                for one in bindings
+                if isinstance(one, v.BindingValue) and one.receiver is None and (path, one.path) not in linked
+            }
+            edges = [
+                CodeEdge(source, UnitId(file, MODULE_UNIT), use.line, "certain", "read") for file in files - {path}
+            ]
+        else:
+            files = _list_imported_files(solver, path, use, bindings)
+            kind: EdgeKind = "type_import" if use.types_only else "import"
+            edges = [CodeEdge(source, UnitId(file, MODULE_UNIT), use.line, "certain", kind) for file in files - {path}]
+            if not files and any(isinstance(one, v.OutsideValue) for one in bindings):
+                edges.append(CodeEdge(source, None, use.line, "outside", kind, use.specifier or use.name))
+        linked.update([(path, file) for file in files])
+        yield from edges
+
+
+def _list_imported_files(solver: Solver, path: str, statement: ex.ImportExpr, bindings: v.Values) -> set[str]:
+    modules = [one for one in bindings if isinstance(one, v.ModuleValue)]
+    if not modules and (module := find_module(solver, path, statement)):
+        modules.append(module)
+    if not modules:
+        return {one.path for one in bindings if isinstance(one, v.BindingValue)}
+    return {
+        file
+        for one in modules
+        for file in one.rules.module_files(one.module)
+        if file == one.module or solver.rules(file).family == one.rules.family
+    }

@@ -9,7 +9,7 @@ from itertools import chain
 import numpy as np
 from numpy.typing import NDArray
 
-from cortex.code.answers.roles import classify_file
+from cortex.code.answers.inquiry import classify_file
 from cortex.code.answers.text_search import is_data_file, is_document
 from cortex.code.index import terms as term_splitting
 from cortex.code.index.view import IndexedTree

@@ -8,8 +8,8 @@ from typing import NamedTuple
 import numpy as np
 
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.index import commit_rows
-from cortex.code.index.commit_rows import IndexedCommit
+from cortex.code.index import blob_rows
+from cortex.code.index.blob_rows import IndexedCommit
 from cortex.code.search.unit_table import measure_rarity, pick_best, saturate_counts
 from cortex.code.storage import transaction
 from cortex.errors import Unavailable
@@ -47,7 +47,7 @@ class CommitHistory:
             self._index_commits(inquiry, git, oids, deadline)
         except Unavailable as error:
             self.notes.append(f"Some commit subjects were not searched: {error}.")
-        term_counts = commit_rows.read_term_counts(self._db, oids)
+        term_counts = blob_rows.read_term_counts(self._db, oids)
         self._row_ids = np.fromiter(term_counts, np.int32)
         # Commits of other branches map to -1. The last element covers all higher ids.
         self._position_by_id = np.full(self._row_ids.max(initial=0) + 2, -1, np.int32)
@@ -60,7 +60,7 @@ class CommitHistory:
         scores = np.zeros(len(self._row_ids), np.float32)
         score_max = 0.0
         for term, weight in weights.items():
-            row_ids = np.fromstring(commit_rows.read_commit_postings(self._db, term), np.int32, sep=",")
+            row_ids = np.fromstring(blob_rows.read_commit_postings(self._db, term), np.int32, sep=",")
             positions = self._position_by_id.take(row_ids, mode="clip")
             positions = positions[positions >= 0]
             if len(positions) or weight >= 1:
@@ -69,11 +69,11 @@ class CommitHistory:
                 score_max += value
         scores *= self._gains / (score_max or 1)
         best = pick_best(scores, SIMILAR_COMMITS)
-        commits = commit_rows.read_commits(self._db, self._row_ids[best].tolist())
+        commits = blob_rows.read_commits(self._db, self._row_ids[best].tolist())
         return list(map(CommitMatch, commits, scores[best].tolist(), strict=False))
 
     def _index_commits(self, inquiry: Inquiry, git: Git, oids: Sequence[str], deadline: float) -> None:
-        missing = commit_rows.select_missing(self._db, oids)
+        missing = blob_rows.select_missing(self._db, oids)
         for start in range(0, len(missing), _COMMITS_AT_ONCE):
             inquiry.check_cancelled()
             if time.monotonic() > deadline:
@@ -81,7 +81,7 @@ class CommitHistory:
                 return
             commits = _read_commits(git, missing[start : start + _COMMITS_AT_ONCE])
             with transaction(self._db) as tx:
-                commit_rows.insert_commits(tx, commits)
+                blob_rows.insert_commits(tx, commits)
 
 
 def _read_commits(git: Git, oids: Sequence[str]) -> list[IndexedCommit]:

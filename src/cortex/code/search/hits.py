@@ -8,7 +8,7 @@ from msgspec.structs import asdict
 from cortex.base.plurals import format_count
 from cortex.base.quoting import abridge, flatten
 from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.path_filter import PathFilter
+from cortex.code.answers.page_builder import PathFilter
 from cortex.code.answers.phrases import join_some
 from cortex.code.answers.text_search import is_data_file
 from cortex.code.answers.unindexed import warn_of_nested_repositories

@@ -4,8 +4,7 @@ import time
 
 from cortex.base.plurals import format_count
 from cortex.base.sensitive.secret_files import is_secret_file
-from cortex.code.answers.inquiry import Inquiry
-from cortex.code.answers.roles import classify_file
+from cortex.code.answers.inquiry import Inquiry, classify_file
 from cortex.code.answers.text_search import is_data_file
 from cortex.code.answers.unindexed import is_unindexed_code
 from cortex.code.index.blob_data import PLAIN_TEXT, BlobKey

@@ -6,7 +6,7 @@ from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.sessions.history import find_pulled_commits, find_shared_commit
 from cortex.code.sessions.line_merges import try_merge_lines
-from cortex.code.trees.filtered_files import select_checked_out
+from cortex.code.trees.disk_tree import select_checked_out
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.git.model import compare_files

@@ -16,7 +16,7 @@ from cortex.code.journal import recovery
 from cortex.code.merge.worktree.decisions import MergeDecisions
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession, ConflictResolution, SessionMergeRecord
-from cortex.code.sessions import ending, flush_marks, following, opening, owners, planning, reports, scripts, sides
+from cortex.code.sessions import ending, flush_marks, folders, following, opening, planning, reports, sides
 from cortex.code.sessions.commits.committer import Committer, is_committing, wants_commits
 from cortex.code.sessions.copied_work import record_delivery
 from cortex.code.sessions.dependencies import choose_check_files
@@ -33,8 +33,7 @@ from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows
 from cortex.code.workspaces.access import find_target
 from cortex.code.workspaces.workspace import Workspace
-from cortex.code.writing.batch import FileWrite, WriteBatch
-from cortex.code.writing.fencing import check_locks
+from cortex.code.writing.batch import FileWrite, WriteBatch, check_locks
 from cortex.code.writing.files import write_files
 from cortex.db.connect import Tx
 from cortex.errors import LockConflict, SyncConflict, Unavailable, VersionConflict
@@ -265,9 +264,9 @@ def _track_ignored(workspace: Workspace, plan: MergePlan, report: SessionMerge) 
 def _check_owner(ctx: JobContext, workspace: Workspace, plan: MergePlan, job: MergeSession) -> None:
     """Require the session's owner if the merge keeps work out of its target. Other merges need only write access."""
     if any(decision.choice in {"ours", "base"} for decision in plan.decisions.applied):
-        owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "leave some of its changes out")
+        opening.require_session_owner(workspace.work_db, ctx.caller, plan.session, "leave some of its changes out")
     if sides.name_target(workspace, plan.target) != plan.session.target and not job.keep_open:
-        owners.require_session_owner(workspace.work_db, ctx.caller, plan.session, "end it in another target")
+        opening.require_session_owner(workspace.work_db, ctx.caller, plan.session, "end it in another target")
 
 
 def _check_expected_revisions(plan: MergePlan, job: MergeSession) -> None:
@@ -372,7 +371,7 @@ def _prepare_check(
             for local in sources
             if local.environments
         ]
-        run = runs.run_command(ctx, record, command, place, scripts.list_variables(plan.session))
+        run = runs.run_command(ctx, record, command, place, folders.list_variables(plan.session))
         ending_notes = [] if run.ok else [f"Outcome of the run: {run.outcome}.", *notes]
         output = "\n".join([run.output.rstrip(), *ending_notes])
         merge.checks[revision] = MergeCheck(command=name, passed=run.ok, output=output)

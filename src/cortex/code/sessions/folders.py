@@ -7,20 +7,24 @@ from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
+from typing import Literal
 
+from cortex.base.quoting import quote
 from cortex.base.system.name_folding import find_fold
-from cortex.code.commands import scratch
+from cortex.code.commands import runs, scratch
 from cortex.code.commands.environments import is_environment, list_hand_edits
+from cortex.code.context import JobContext
 from cortex.code.journal.index_spelling import pair_renamed, rename_entries
-from cortex.code.model import CodeSession
+from cortex.code.model import CodeSession, WorkspaceRecord
 from cortex.code.sessions import sides
 from cortex.code.sessions.unfinished import find_unfinished_command, list_unmerged
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.trees.spelling import FoldedPaths
 from cortex.code.trees.tree import Tree
+from cortex.code.workspaces.access import use_workspace
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Unavailable
+from cortex.errors import Forbidden, NotFound, Unavailable
 from cortex.git import paths
 from cortex.git.git_layout import find_git_folders
 from cortex.git.model import compare_files
@@ -30,6 +34,8 @@ _CACHE_FOLDERS = {"__pycache__", ".pytest_cache", ".mypy_cache", ".ruff_cache"}
 _UNSAVED_FILES_MAX = 3
 # Disable the repository's hooks, and check out large trees on all cores.
 _GIT_OPTIONS = ("-c", f"core.hooksPath={os.devnull}", "-c", "checkout.workers=0")
+
+_OUTPUT_CHARS_MAX = 300
 
 
 def add_worktree(git: Git, folder: Path, branch: str, commit: str) -> None:
@@ -155,3 +161,24 @@ def _list_unsaved(root: Path, folder: str, saved: FoldedPaths, originals: set[Pa
             yield from () if is_cache else _list_unsaved(root, path, saved, originals)
         elif not any(have_same_content(file, original / path) for original in originals):
             yield paths.printable(path)
+
+
+def list_variables(session: CodeSession) -> dict[str, str]:
+    """Return the environment variables for a command. The id is unique, so scripts can derive ports from it."""
+    return {"SESSION_NAME": session.name, "SESSION_ID": str(session.id)}
+
+
+def run_folder_script(
+    ctx: JobContext, record: WorkspaceRecord, session: CodeSession, name: Literal["setup", "teardown"]
+) -> list[str]:
+    assert session.folder is not None
+    try:
+        with use_workspace(ctx, record) as workspace:
+            command = runs.get_command(workspace.work_db, ctx.caller, name)
+        place = runs.RunPlace(Path(session.folder), session.name, "")
+        run = runs.run_command(ctx, record, command, place, list_variables(session))
+    except NotFound:
+        return []
+    except (Forbidden, Unavailable) as error:
+        return [f"The command {name} was not run: {error.message}."]
+    return [f"The command {name} " + ("succeeded." if run.ok else f"failed: {quote(run.output[-_OUTPUT_CHARS_MAX:])}")]

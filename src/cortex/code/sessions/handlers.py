@@ -13,7 +13,7 @@ from cortex.code.merge.worktree.moved_symbols import MovedSymbols
 from cortex.code.model import CodeSession, ConflictResolution
 from cortex.code.sessions import committing, ending, following, jobs, opening, reports, results, sides, starting
 from cortex.code.sessions.bases import skip_pulled_commits
-from cortex.code.sessions.finished import DONE_NOTE
+from cortex.code.sessions.ending import DONE_NOTE
 from cortex.code.sessions.local_files import warn_of_links
 from cortex.code.sessions.passed_paths import find_passed_paths
 from cortex.code.sessions.planning import MergePlan

@@ -17,8 +17,7 @@ from cortex.code.sessions.own_commits import read_session_log
 from cortex.code.sessions.selection import is_copy_of_target
 from cortex.code.sessions.submodules import find_changed_submodules
 from cortex.code.sessions.tracking import list_untracked
-from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.filtered_files import select_checked_out
+from cortex.code.trees.disk_tree import DiskTree, select_checked_out
 from cortex.code.trees.model import name_some
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces import session_guards, session_rows

@@ -11,8 +11,15 @@ from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import read_shareable
 from cortex.code.merge.worktree.moved_symbols import MovedSymbols, list_changed_units, pair_moves
 from cortex.code.merge.worktree.renames import find_renames
-from cortex.code.sessions import peers, sides
-from cortex.code.sessions.collisions import CollisionSearch, UnitCollision, quote_name
+from cortex.code.sessions import sides
+from cortex.code.sessions.collisions import (
+    CollisionSearch,
+    PeerTree,
+    UnitCollision,
+    list_peers,
+    make_target_peer,
+    quote_name,
+)
 from cortex.code.sessions.merged_lines import add_updated_lines
 from cortex.code.sessions.planning import MergePlan
 from cortex.code.sessions.results import SessionCollision, SessionFile, SessionMerge
@@ -83,10 +90,10 @@ def find_collisions(
     search = CollisionSearch(inquiry, units, [], pair_moves(units))
     paths = {file.path for file in files}
     collisions = []
-    others = peers.list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
+    others = list_peers(workspace, tree, paths | search.concerns.keys(), PEERS_MAX, whole=True)
     compared = 0
     for peer in inquiry.iterate_until_deadline(
-        [peers.make_target_peer(workspace, trees)] if only_target and target else others
+        [make_target_peer(workspace, trees)] if only_target and target else others
     ):
         by_units = search.compare(peer, [unit for unit in units if unit.kind != "added"])
         collisions += by_units + _find_shared_files(peer, tree, paths, by_units)
@@ -131,7 +138,7 @@ def describe_plan(workspace: Workspace, plan: MergePlan, limit: int, top: str = 
 
 
 def _find_shared_files(
-    peer: peers.PeerTree, tree: Tree, paths: set[str], by_units: list[UnitCollision]
+    peer: PeerTree, tree: Tree, paths: set[str], by_units: list[UnitCollision]
 ) -> list[UnitCollision]:
     named = tuple(collision.our_unit for collision in by_units if collision.relation == "same_unit")
     agent = peer.session.agent if peer.session else None

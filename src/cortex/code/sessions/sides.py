@@ -6,22 +6,25 @@ from functools import partial
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from cortex.base import times
+from cortex.base.system.name_folding import fold_form
+from cortex.code.journal.index_spelling import rename_entries
 from cortex.code.locks import leases
+from cortex.code.merge.diff import diff_three, split_lines
 from cortex.code.merge.versions import Three
 from cortex.code.merge.worktree.drafts import DraftTree, read_available
 from cortex.code.merge.worktree.renames import find_renames
-from cortex.code.model import CodeSession
+from cortex.code.model import CodeSession, SessionMergeRecord
 from cortex.code.sessions.bases import merge_file_lines, move_base
-from cortex.code.sessions.case_renames import stage_case_renames
-from cortex.code.sessions.held_back import rebuild_delivered
-from cortex.code.sessions.history import Delivery, SessionHistory, WorkLine, divide_history
+from cortex.code.sessions.history import Delivery, SessionHistory, WorkLine, divide_history, find_shared_commit
+from cortex.code.sessions.line_merges import includes_lines
 from cortex.code.sessions.relinking import relink_worktree
-from cortex.code.sessions.removed_folders import LastFiles, rebuild_last_files
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.trees.origins import FolderOrigin
 from cortex.code.trees.tree import Tree
+from cortex.code.versions import coverage, rows
 from cortex.code.versions import rows as tree_rows
 from cortex.code.versions.listings import store_listing
 from cortex.code.versions.model import StoredTree
@@ -29,8 +32,10 @@ from cortex.code.versions.store import MAIN_TREE_NAME, VirtualTree
 from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, NotFound, TooLarge
+from cortex.git import git_layout, paths
 from cortex.git.git_layout import find_git_folders, has_no_links
 from cortex.git.model import PathChange, compare_files
+from cortex.git.program import Git, GitHead
 
 UNCONFIRMED_REASON = "this uncommitted change may be outdated, since Cortex did not see the removed folder's last state"
 
@@ -129,7 +134,7 @@ def open_own_tree(workspace: Workspace, session: CodeSession) -> Tree:
     elif session.ended_at or session.folder is None:
         row = get_stored_tree(workspace, name_snapshot(session, "last"))
     elif tree := open_worktree(workspace, Path(session.folder)) or _follow_moved_folder(workspace, session):
-        if isinstance(tree, DiskTree) and stage_case_renames(tree):
+        if isinstance(tree, DiskTree) and _stage_case_renames(tree):
             workspace.refresh(tree)
         return tree
     else:
@@ -217,7 +222,7 @@ def open_committed_base(workspace: Workspace, session: CodeSession, base: Tree) 
         return workspace.store.open_base(row)
     for merge in reversed(session_rows.list_merges(workspace.work_db, session)):
         if merge.merged_commit and merge.merged_commit == base.head.commit:
-            return rebuild_delivered(workspace, merge)
+            return _rebuild_delivered(workspace, merge)
     return workspace.trees.open_commit(base.head.commit)
 
 
@@ -283,7 +288,7 @@ def _open_removed_folder(workspace: Workspace, session: CodeSession) -> Tree:
     db = workspace.work_db
     base = get_base_row(workspace, session)
     row = tree_rows.find_tree(db, str(session.folder)) or base
-    last = rebuild_last_files(workspace, session, base).tree
+    last = _rebuild_last_files(workspace, session, base).tree
     if (last.revision, last.head.commit) != (row.revision, row.commit):
         name = name_snapshot(session, "last")
         with transaction(db):
@@ -301,7 +306,7 @@ def _open_removed_folder(workspace: Workspace, session: CodeSession) -> Tree:
 def _find_last_files(workspace: Workspace, session: CodeSession, tree: Tree) -> LastFiles | None:
     if not session.folder or tree.root or session.ended_at:
         return None
-    return rebuild_last_files(workspace, session, get_base_row(workspace, session))
+    return _rebuild_last_files(workspace, session, get_base_row(workspace, session))
 
 
 def _is_orphaned(session: CodeSession) -> bool:
@@ -373,3 +378,176 @@ def _follow_history(workspace: Workspace, base: Tree, tree: Tree, target: Tree) 
     before = read_history(workspace, tree, target, started)
     now = read_history(workspace, tree, target)
     return move_base(workspace, base, before.settled, now.settled, [tree, target]) if before and now else base
+
+
+def _stage_case_renames(tree: DiskTree) -> bool:
+    """Stage the renames done without `git mv`, since they are the session's work too. Return whether there were any.
+
+    A checkout can leave a folder under the name that it had in an earlier commit, so such a name is no rename.
+    """
+    git = tree.git
+    rules = tree.walker.repositories.get("")
+    if not (git and rules):
+        return False
+    names = {}
+    for path, on_disk in tree.walker.respelled.items():
+        if fold_form(path) == fold_form(on_disk):
+            continue
+        was_committed = path not in tree.files and git.run(
+            "--literal-pathspecs", "rev-list", "-1", "HEAD", "--", on_disk
+        )
+        if not was_committed:
+            names[path] = on_disk.rpartition("/")[2]
+
+    def respell(path: str) -> str:
+        folder, _, name = path.rpartition("/")
+        return paths.join(folder and respell(folder), names.get(path, name))
+
+    renames = {path: new for path in (rules.tracked.files if names else ()) if (new := respell(path)) != path}
+    rename_entries(git, renames)
+    return bool(renames)
+
+
+# The edits that a merge left out of its commits, found by comparing the session's commit with the delivered one. This
+# serves merges by earlier versions of Cortex, which did not store the snapshot `delivered`.
+
+
+def _rebuild_delivered(workspace: Workspace, merge: SessionMergeRecord) -> Tree:
+    """Return the session's commit of a merge, without the edits that the target's commit lacks."""
+    git = workspace.trees.git
+    assert git is not None
+    # Git may have pruned the delivered commit after a rebase.
+    copy = git.find_commit(str(merge.commit)) or git.find_commit(f"refs/heads/{merge.branch}")
+    shared = find_shared_commit(git, merge.merged_commit, copy) if copy else None
+    start, aimed, own = map(workspace.trees.open_commit, (shared, copy, merge.merged_commit))
+    changes = compare_files(start.files, own.files)
+    differing = [change for change in changes if change.new != aimed.files.get(change.path)]
+    if not differing:
+        return own
+    origins = {new: old for old, new in find_renames(start, own, changes).items()}
+    places = find_renames(own, aimed, compare_files(own.files, aimed.files))
+    delivered = DraftTree(own)
+    for change in differing:
+        origin = origins.get(change.path, change.path)
+        place = places.get(change.path, change.path)
+        original = start.files.get(origin)
+        if change.new is None or place not in aimed.files or (origin == place != change.path):
+            delivered.take_files(start, [change.path])
+        elif original and original == aimed.files[place]:
+            delivered.put_file(change.path, original, partial(start.read, origin))
+        else:
+            base = read_available(start, origin) if original else b""
+            ours = read_available(aimed, place)
+            theirs = read_available(own, change.path)
+            if base is not None and ours is not None and theirs is not None:
+                content = _keep_common_edits(Three(base, ours, theirs))
+                delivered.replace_content(change.path, content, workspace.trees.algorithm)
+    return delivered
+
+
+def _keep_common_edits(texts: Three[bytes]) -> bytes:
+    """Return `theirs` without the edits that `ours` lacks."""
+    if includes_lines(texts, may_border=True):
+        return texts.theirs
+    lines = texts.map(split_lines)
+    kept: list[bytes] = []
+    for chunk in diff_three(lines):
+        base, ours, theirs = chunk.cut(lines)
+        if chunk.kind == "theirs":
+            kept += base
+        elif chunk.kind == "conflict":
+            kept += _keep_common_lines(base, ours, theirs)
+        else:
+            kept += theirs
+    return b"\n".join(kept)
+
+
+def _keep_common_lines(base: list[bytes], ours: list[bytes], theirs: list[bytes]) -> list[bytes]:
+    known = {*base, *theirs}
+    common = [line for line in ours if line in known]
+    # If both sides replaced the same lines, the merge delivered their resolution.
+    return theirs if base and not common else common
+
+
+class LastFiles(NamedTuple):
+    """The reconstructed files of a removed folder. `tree` exists only in memory."""
+
+    tree: Tree
+    # Files that were restored. They were deleted last, so possibly as part of removing the folder.
+    put_back: list[str]
+    # Files taken from commits that were made while Cortex was not watching.
+    committed: list[str]
+    # Uncommitted changes that may be outdated. They were recorded before such commits, or before watching stopped.
+    unconfirmed: list[str]
+    was_unwatched: bool
+
+
+def _rebuild_last_files(workspace: Workspace, session: CodeSession, base: StoredTree) -> LastFiles:
+    store = workspace.store
+    row = rows.find_tree(workspace.work_db, str(session.folder))
+    seen = store.open_tree(row or base)
+    started = store.read_listing(base.base)
+    tree = Tree("", seen.name, "virtual", seen.read_blob)
+    tree.head = seen.head
+    tree.copy_files(seen)
+    # Restore the files that were deleted with the folder. Otherwise a merge would delete them in the target. Committed
+    # files that were missing from the start stay missing.
+    taken = store.select_taken_by_removal(row) if row else {}
+    put_back = sorted(path for path, version in taken.items() if path in started or version.cause != "base")
+    tree.apply([PathChange(path, None, taken[path].entry) for path in put_back])
+    git = workspace.trees.git
+    tip = _find_last_commit(git, session, row) if git else None
+    committed = _apply_commits(workspace, tree, row, base, tip) if tip and tip != tree.head.commit else []
+    was_unwatched = _was_unwatched(workspace, session, row)
+    unconfirmed = []
+    if committed or was_unwatched:
+        after = workspace.trees.open_commit(tip).files
+        changes = compare_files(started, tree.files)
+        unconfirmed = [change.path for change in changes if tip is None or change.new != after.get(change.path)]
+    return LastFiles(tree, sorted({*put_back} - {*committed}), committed, unconfirmed, was_unwatched)
+
+
+def _was_unwatched(workspace: Workspace, session: CodeSession, row: StoredTree | None) -> bool:
+    """Check whether the watcher has paused since the last recorded change in the folder."""
+    gap = coverage.read_gap(workspace.folder)
+    seen_at = row and workspace.work_db.execute("SELECT max(at) FROM version WHERE tree = ?", (row.id,)).get
+    return gap.until > (seen_at or session.started_at) if gap.until else gap.since is not None
+
+
+def _apply_commits(workspace: Workspace, tree: Tree, row: StoredTree | None, base: StoredTree, tip: str) -> list[str]:
+    """Update the last recorded files to the commit `tip`. Return the paths that changed."""
+    git = workspace.trees.git
+    assert git is not None
+    before = workspace.trees.open_commit(git.find_commit(tree.head.commit or "") or base.commit).files
+    after = workspace.trees.open_commit(tip).files
+    second = int(git.run("log", "-1", "--format=%ct", tip).split()[-1])
+    unseen = [
+        change
+        for change in compare_files(before, after)
+        if tree.files.get(change.path) != change.new and not (row and _was_edited_after(workspace, row, change, second))
+    ]
+    tree.apply([PathChange(change.path, None, change.new) for change in unseen])
+    tree.head = GitHead(None, tip)
+    return [change.path for change in unseen]
+
+
+def _find_last_commit(git: Git, session: CodeSession, row: StoredTree | None) -> str | None:
+    """Return the folder's HEAD, which git keeps after `rm -r`, or else the tip of its last known branch."""
+    common = git.folders.common
+    for name in git_layout.list_linked_names(common):
+        if str(git_layout.read_linked_root(common / "worktrees" / name)) == session.folder:
+            return git.find_commit(f"worktrees/{name}/HEAD")
+    if row and row.branch and (tip := git.find_commit(f"refs/heads/{row.branch}")):
+        return tip
+    tip = git.find_commit(f"refs/heads/{session.branch}") if session.branch else None
+    seen = git.find_commit(row.commit) if row and row.commit else None
+    return None if tip and seen and git.find_merge_base(tip, seen) == tip else tip
+
+
+def _was_edited_after(workspace: Workspace, row: StoredTree, change: PathChange, commit_second: int) -> bool:
+    """Check whether the last recorded version is newer than the commit. Git's times have whole seconds only."""
+    versions = rows.list_file_versions(workspace.work_db, row.id, change.path)
+    if not versions or versions[0].entry == change.old:
+        return False
+    second = times.to_micros(versions[0].at) // 1_000_000
+    return second > commit_second or (second == commit_second and any(one.entry == change.new for one in versions))

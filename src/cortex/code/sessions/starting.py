@@ -16,16 +16,15 @@ from cortex.base.system.name_folding import Fold
 from cortex.code.context import JobContext
 from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.model import CodeSession
-from cortex.code.sessions import folders, opening, owners, sides
+from cortex.code.sessions import folders, opening, sides
 from cortex.code.sessions.dropped_work import inherit_copied_work
+from cortex.code.sessions.folders import run_folder_script
 from cortex.code.sessions.jobs import StartSession
 from cortex.code.sessions.local_files import bring_local_files, find_local_files, select_still_ignored
 from cortex.code.sessions.results import SessionDetails
-from cortex.code.sessions.scripts import run_folder_script
 from cortex.code.sessions.undone_work import continue_base
 from cortex.code.storage import transaction, unsynced_transaction
-from cortex.code.trees.disk_tree import DiskTree
-from cortex.code.trees.filtered_files import select_checked_out
+from cortex.code.trees.disk_tree import DiskTree, select_checked_out
 from cortex.code.trees.model import name_some
 from cortex.code.trees.origins import FolderOrigin
 from cortex.code.trees.tree import Tree
@@ -141,7 +140,7 @@ def _start_virtual(
         session = session_rows.insert_session(
             tx, session, workspace.store.fork_tree(start, session.name, session.agent).id
         )
-        owners.save_session_owner(tx, ctx.caller, session)
+        opening.save_session_owner(tx, ctx.caller, session)
         if job.clean:
             sides.mark_clean(workspace, session)
     return session, [] if job.clean else _describe_copies(workspace, origin, virtual=True)
@@ -299,7 +298,7 @@ def _insert_with_base(
     with (unsynced_transaction if draft.kind == "folder" else transaction)(workspace.work_db) as tx:
         session = session_rows.insert_session(tx, draft)
         FolderOrigin(workspace.folder, session.id).save(Path(str(session.folder)))
-        owners.save_session_owner(tx, ctx.caller, session)
+        opening.save_session_owner(tx, ctx.caller, session)
         sides.save_snapshot(workspace, session, "base", base)
         if earlier:
             inherit_copied_work(workspace, session, earlier, base)

@@ -1,24 +1,27 @@
 """The tree of a worktree or plain folder. A refresh finds exactly how the files on disk have changed."""
 
 import os
+import re
 import sys
+import threading
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from functools import lru_cache
+from itertools import batched
 from pathlib import Path
 
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress
 from cortex.base.system.git_program import find_git
-from cortex.code.trees.clean_files import read_clean_fingerprints
 from cortex.code.trees.ignore import GitRules
 from cortex.code.trees.model import SeenChange, SkippedPath
 from cortex.code.trees.tree import ReadBlob, Tree
 from cortex.code.trees.walker import FolderWalker
 from cortex.errors import TooLarge, Unavailable
 from cortex.git import blobs, paths
-from cortex.git.git_layout import MAIN_TREE_ID, find_git_folders, name_worktree
+from cortex.git.git_layout import MAIN_TREE_ID, GitFolders, find_git_folders, name_worktree
 from cortex.git.model import FileEntry
 from cortex.git.packed_files import repack_files
 from cortex.git.program import Git, GitHead
@@ -29,6 +32,26 @@ _BATCH_CHANGES_MAX = 2_000
 _BATCH_BYTES_MAX = 4 << 20
 _FINGERPRINT_BUCKETS = 2_048
 _PROGRESS_FILES = 2_000
+
+# Reading fewer files than this is quicker than starting git twice.
+TRACKED_FILES_MIN = 200
+
+_CACHED_INDEXES = 4
+# These conversions can preserve a file's size. Line-ending conversion cannot, so comparing sizes always detects it.
+_UNFILTERED_FILES = ":(attr:!filter !ident !working-tree-encoding)"
+# Matches a regular file without a conflict, `assume-unchanged` or `skip-worktree`. Git may change the format of
+# `--debug`. In that case nothing matches, and all files are read.
+_ENTRY = re.compile(
+    r"^H (100644|100755) ([0-9a-f]+) 0\t[^\0]*\0  ctime: (\d+):(\d+)\n  mtime: (\d+):(\d+)\n"
+    r"  dev: \d+\tino: (\d+)\n.*\n  size: (\d+)\t",
+    re.MULTILINE,
+)
+# A query and the watcher may scan a new worktree at the same time. The second waits for the first's result.
+_reading = threading.Lock()
+
+_PATHS_PER_COMMAND = 100
+# An entry of `git ls-files --stage --debug -z`. If git changes this format, no file is matched.
+_FILTERED_ENTRY = re.compile(r"\d+ (\w+) 0\t([^\0]*)\0.*\n  mtime: (\d+):(\d+)\n.*\n.*\n  size: (\d+)\t")
 
 
 class ChangedMeanwhile(Unavailable):
@@ -53,7 +76,7 @@ class _KnownFingerprints:
         rules = self._walker.find_repository(path) if self._walker else None
         if rules and rules not in self._consulted:
             self._consulted.add(rules)
-            self._add(read_clean_fingerprints(rules))
+            self._add(_read_clean_fingerprints(rules))
         return fingerprint in bucket
 
     def _add(self, fingerprints: Sequence[int]) -> None:
@@ -247,3 +270,72 @@ class DiskTree(Tree):
         if content is None:
             return FileEntry(blobs.make_placeholder_blob(status, self.algorithm), mode), None
         return FileEntry(sys.intern(blobs.hash_blob(content, self.algorithm)), mode), content
+
+
+# Fingerprints taken from git's index, so that the first scan of a worktree need not read its clean files. An entry of
+# the index pairs a file's stat data with the blob that git would commit for it. That blob is the file's exact content
+# on two conditions: git did not convert the file, and any later write would have changed its stat data.
+
+
+def _read_clean_fingerprints(rules: GitRules) -> array[int]:
+    """Return fingerprints for the files whose exact content git's index identifies, or nothing if git fails."""
+    git = rules.git
+    if len(rules.tracked.files) >= TRACKED_FILES_MIN:
+        with suppress(OSError, Unavailable), _reading:
+            index = (git.folders.private / "index").stat()
+            shares_clock = index.st_dev == git.root.stat().st_dev
+            return _read_index(git.root, git.folders, index.st_mtime_ns, shares_clock)
+    return array("q")
+
+
+@lru_cache(_CACHED_INDEXES)
+def _read_index(root: Path, folders: GitFolders, written_ns: int, shares_clock: bool) -> array[int]:
+    """Read fingerprints from git's index. Caching is safe, since an outdated fingerprint matches nothing."""
+    git = Git(root, folders)
+    fingerprints = array("q")
+    for (mode, blob, ctime, ctime_ns, mtime, mtime_ns, inode, size), blob_size in _list_entries(git):
+        changed_ns = int(ctime) * 1_000_000_000 + int(ctime_ns)
+        # A file changed in the index's own clock tick may have been written again without getting new times.
+        is_settled = changed_ns < written_ns if shares_clock else blobs.has_tick_passed(changed_ns, written_ns)
+        if is_settled and blob_size == int(size) <= blobs.CONTENT_BYTES_MAX:
+            modified_ns = int(mtime) * 1_000_000_000 + int(mtime_ns)
+            file_mode = int(mode, 8)
+            fingerprints.append(
+                blobs.combine_fingerprint(blob, file_mode, (file_mode, int(inode), int(size), modified_ns, changed_ns))
+            )
+    return fingerprints
+
+
+def _list_entries(git: Git) -> Iterator[tuple[tuple[str, ...], int | None]]:
+    """Yield the fields of each usable index entry, with the size of its blob."""
+    for part in git.stream("ls-files", "--stage", "-v", "--debug", "-z", "--", _UNFILTERED_FILES, separator=b"\nH "):
+        entries = _ENTRY.findall(part)
+        yield from zip(entries, git.read_sizes([entry[1] for entry in entries]), strict=True)
+
+
+# Matching files on disk with their committed form when a git filter, such as encryption, converts them. Cortex never
+# runs a filter. Git's index shows which blob a file was checked out from, as long as it is not edited.
+
+
+def select_checked_out(tree: Tree, commit: Tree, paths: Iterable[str]) -> set[str]:
+    """Return the paths whose content in a worktree differs from the commit's only because of a filter."""
+    rules = tree.walker.repositories.get("") if isinstance(tree, DiskTree) else None
+    if rules is None or not any(name.startswith("filter.") for name in rules.config):
+        return set()
+    differing = [
+        path for path in paths if path in tree.files and commit.files.get(path) not in {None, tree.files[path]}
+    ]
+    names = "".join(f"{path}\0" for path in differing).encode()
+    fields = rules.git.run("check-attr", "-z", "--stdin", "filter", stdin=names).split("\0") if names else []
+    filtered = [path for path, name in zip(fields[:-1:3], fields[2::3], strict=True) if name != "unspecified"]
+    unedited = set()
+    for batch in batched(filtered, _PATHS_PER_COMMAND):
+        listing = rules.git.run("--literal-pathspecs", "ls-files", "--stage", "--debug", "-z", "--", *batch)
+        for blob, path, seconds, nanoseconds, size in _FILTERED_ENTRY.findall(listing):
+            with suppress(OSError):
+                status = (rules.git.root / path).lstat()
+                indexed_ns = int(seconds) * 1_000_000_000 + int(nanoseconds)
+                is_unedited = (status.st_mtime_ns, status.st_size) == (indexed_ns, int(size))
+                if is_unedited and path in commit.files and commit.files[path].blob == blob:
+                    unedited.add(path)
+    return unedited

@@ -13,7 +13,7 @@ import sys
 from functools import cache
 from pathlib import Path
 
-from cortex.base.system.mounts import LOCAL_FILE_SYSTEMS, find_file_system
+from cortex.base.system.folder_identity import LOCAL_FILE_SYSTEMS, find_file_system
 from cortex.git import paths
 
 # From inotify(7): IN_MODIFY, IN_ATTRIB, IN_CLOSE_WRITE, IN_MOVED_FROM, IN_MOVED_TO, IN_CREATE and IN_DELETE.

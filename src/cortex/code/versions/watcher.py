@@ -1,22 +1,23 @@
 """The watcher for all worktrees of one workspace, which records versions even when no queries arrive."""
 
+import os
 import time
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from cortex.base.progress import ignore_progress
 from cortex.code.trees.disk_tree import DiskTree
+from cortex.code.trees.inotify import ChangeFeed
 from cortex.code.trees.model import SeenChange
 from cortex.code.trees.walker import FolderWalker
 from cortex.code.versions import recording
-from cortex.code.versions.early_edits import EarlyEdits
-from cortex.code.versions.idle_feed import IdleFeed
 from cortex.code.versions.store import TreeStore
 from cortex.db.connect import query_integer
 from cortex.errors import CortexError
+from cortex.git import paths
 from cortex.git.blobs import stamp_file, stamp_status
 from cortex.git.git_layout import find_git_folders
 
@@ -36,6 +37,48 @@ _TURN_SECONDS = 1.0
 _RETRY_SECONDS = 1.0
 # After a scan, the watcher sleeps for this many times the CPU time that the scan took.
 _REST_FACTOR = 20
+
+# Deletions are not recorded until the first scan, so that scan cannot be postponed for long.
+_POSTPONE_SECONDS_MAX = 2.0
+
+WATCHED_FOLDERS_MAX = 20_000
+# Other programs need watches too, so idle worktrees use at most the user's limit divided by this number.
+_WATCHES_PART = 8
+
+
+class EarlyEdits:
+    """Records files that are newer than the checkout. Its tree is never scanned, and has its own change feed."""
+
+    def __init__(self, store: TreeStore, tree: DiskTree, checked_out_at: float) -> None:
+        self._store = store
+        self._tree = tree
+        self._checked_out_at = checked_out_at
+        self._has_walked = False
+        self._scan_due_at = time.monotonic() + _POSTPONE_SECONDS_MAX
+
+    def can_postpone_scan(self) -> bool:
+        """Check whether every write is being recorded, and the worktree's first scan is not overdue."""
+        return self._tree.walker.feed.has_events() is not None and time.monotonic() < self._scan_due_at
+
+    def record(self) -> None:
+        """Record the files written since the last call. Without a change feed, only the first call does anything."""
+        store = self._store
+        tree = self._tree
+        walker = self._tree.walker
+        if self._has_walked and not walker.feed.has_events():
+            return
+        changed = walker.poll()
+        self._has_walked = True
+        walker.forget(changed)
+        since = self._checked_out_at  # compare ctime too, since a moved or copied file may keep its mtime
+        edited = [path for path, status in walker.walk(changed) if max(status.st_mtime, status.st_ctime) >= since]
+        if tree.git and edited:
+            tree.head = tree.git.read_head()
+            row = store.find_row(tree) or recording.register_tree(store, tree)
+            recording.record_paths(store, tree, row, {path: True for path in edited if paths.printable(path) == path})
+
+    def close(self) -> None:
+        self._tree.close()
 
 
 @dataclass
@@ -285,3 +328,55 @@ def _is_being_added(root: Path) -> bool:
     """Check whether `git worktree add` is still running. It locks the worktree, and writes the index last."""
     folders = find_git_folders(root)
     return bool(folders and (folders.private / "locked").exists() and not (folders.private / "index").exists())
+
+
+class IdleFeed:
+    """A feed that reports which idle worktrees were written to. Their folders are named relative to `origin`."""
+
+    def __init__(self, origin: Path) -> None:
+        self._origin = origin
+        self._feed: ChangeFeed | None = None
+        self._roots_by_folder: dict[str, Path] = {}
+        self._folders_by_root: dict[Path, list[str]] = {}
+        self._folders_max = min(WATCHED_FOLDERS_MAX, _read_watch_limit() // _WATCHES_PART)
+
+    def covers(self, root: Path) -> bool:
+        return root in self._folders_by_root and self._feed is not None and not self._feed.failure
+
+    def watch(self, root: Path, files: Iterable[str]) -> None:
+        """Watch the folders that hold these files of a worktree, if there is room for all of them."""
+        self.unwatch(root)
+        parents = {"", *map(paths.parent, files)}
+        inner = parents.union(*map(paths.ancestors, parents))
+        if len(self._roots_by_folder) + len(inner) > self._folders_max:
+            return
+        with suppress(OSError):  # the worktree was removed in the meantime
+            self._feed = self._feed or ChangeFeed(self._origin, enabled=True)
+            self._feed.watch("", self._origin.stat().st_dev)
+            top = os.path.relpath(root, self._origin)
+            device = root.stat().st_dev
+            self._folders_by_root[root] = [f"{top}/{folder}".removesuffix("/") for folder in inner]
+            for folder in self._folders_by_root[root]:
+                self._feed.watch(folder, device)
+                self._roots_by_folder[folder] = root
+
+    def unwatch(self, root: Path) -> None:
+        for folder in self._folders_by_root.pop(root, ()):
+            if self._roots_by_folder.pop(folder, None) and self._feed:
+                self._feed.unwatch(folder)
+
+    def drain(self) -> set[Path]:
+        """Return the worktrees that changed since the last call. Periodic scans find changes lost in an overflow."""
+        changed = self._feed.drain() if self._feed else ()
+        return {root for path in changed if (root := self._roots_by_folder.get(paths.parent(path)))}
+
+    def close(self) -> None:
+        if self._feed:
+            self._feed.close()
+
+
+def _read_watch_limit() -> int:
+    try:
+        return int(Path("/proc/sys/fs/inotify/max_user_watches").read_bytes())
+    except OSError, ValueError:  # not Linux
+        return 0

@@ -8,7 +8,7 @@ from pathlib import Path
 from cortex.base.plurals import format_count
 from cortex.code.context import JobContext
 from cortex.code.locks.leases import release_tree
-from cortex.code.sessions import owners
+from cortex.code.sessions import opening
 from cortex.code.sessions.flush_marks import select_unflushed
 from cortex.code.storage import transaction
 from cortex.code.trees.disk_tree import DiskTree
@@ -73,9 +73,9 @@ def drop_tree(ctx: JobContext, job: jobs.DropTree) -> results.DroppedTree:
         if (session := find_by_tree(tx, workspace.store.open_tree(row))) and not session.ended_at:
             raise Conflict(f"{row.name} is an open session", "merge or abandon it first")
         if session:
-            owners.require_session_owner(tx, ctx.caller, session, "drop its files")
+            opening.require_session_owner(tx, ctx.caller, session, "drop its files")
         else:
-            owners.require_tree_owner(tx, ctx.caller, row)
+            opening.require_tree_owner(tx, ctx.caller, row)
         if not job.force and (changes := select_unflushed(tx, row.id, workspace.store.list_changes(row))):
             raise Conflict(
                 f"{row.name} has {format_count(len(changes), 'changed file')}", "add --force to discard the changes"
@@ -120,7 +120,7 @@ def _copy_tree(ctx: JobContext, workspace: Workspace, origin: Tree, name: str, k
         raise Conflict(f"{name} is already the name of a tree, branch or folder", "choose another name")
     with transaction(workspace.work_db) as tx:
         row = workspace.store.fork_tree(origin, name, ctx.caller.actor, kind)
-        owners.save_tree_owner(tx, ctx.caller, row)
+        opening.save_tree_owner(tx, ctx.caller, row)
     copy = workspace.store.open_tree(row)
     left_out = [change.path for change in compare_files(origin.files, copy.files)]
     return results.CopiedTree(name=name, tree=VersionedTree(ctx, workspace, copy).info, left_out=left_out)

@@ -15,7 +15,7 @@ from cortex.base.system import invocation
 from cortex.base.system.daemon.launch import WaitCheck, receive
 from cortex.base.system.git_program import list_trusted_folders
 from cortex.code.jobs import CodeSettings, Job, JobCaller, TreeJob, find_result_type
-from cortex.code.worker import keeper, launch, messages
+from cortex.code.worker import launch, messages
 from cortex.code.worker.files import WorkerFiles
 from cortex.code.worker.messages import CallerView, JobDeclined, JobFailure, JobSuccess, ProgressUpdate, RunOrder
 from cortex.errors import Unavailable
@@ -57,7 +57,7 @@ class CodeClient:
         """Keep the worker from exiting when idle, and restart it if it is killed, until `close` is called."""
         if self._launcher is not None:
             with suppress(OSError, Unavailable):  # no worker can run if the folder is not writable
-                self._resources.enter_context(keeper.keep_worker(self._files))
+                self._resources.enter_context(launch.keep_worker(self._files))
 
     def run[R: Struct](
         self,

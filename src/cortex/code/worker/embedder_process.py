@@ -10,13 +10,11 @@ from cortex.base.system import process_memory
 from cortex.code.jobs import JobCaller
 from cortex.code.search.jobs import ExchangeVectors, TextBatch
 from cortex.code.worker.client import CodeClient
-from cortex.code.worker.embedding import TreeEmbedder, is_worker_running
-from cortex.code.worker.embedding_queue import EmbeddingTicket
+from cortex.code.worker.embedding import EmbeddingTicket, TreeEmbedder, is_worker_running
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
-from cortex.memory.embed.batches import BatchEmbedder
 from cortex.memory.embed.choose import get_prefixes, open_embedder, share_resident_model
-from cortex.memory.embed.embedder import embed_texts
+from cortex.memory.embed.embedder import BatchEmbedder, embed_texts
 from cortex.settings import Settings
 
 _NICENESS = 10

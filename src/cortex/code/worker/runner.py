@@ -9,15 +9,39 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.base.progress import Progress
+from cortex.code.anchors import handlers as anchors
 from cortex.code.context import JobCancelled, JobContext
+from cortex.code.export import handlers as export
+from cortex.code.flush import handlers as flush
 from cortex.code.jobs import CodeSettings, Job, JobCaller
+from cortex.code.locks import handlers as locks
+from cortex.code.queries import handlers as queries
 from cortex.code.residents import ResidentPool
-from cortex.code.worker.handlers import HANDLERS, Handler
+from cortex.code.search import handlers as search
+from cortex.code.sessions import handlers as sessions
+from cortex.code.vfs import handlers as vfs
+from cortex.code.workspaces import handlers as workspaces
 from cortex.errors import Unavailable
 
 TICK_SECONDS = 1.0
 QUIET_SECONDS = 1.0
 CLOSE_SECONDS = 10
+
+
+# The list of all job handlers. Each takes `ctx` and `job`, and the annotation of `job` selects its job type.
+Handler = Callable[[JobContext, Any], Struct]
+
+HANDLERS: tuple[Handler, ...] = (
+    *workspaces.HANDLERS,
+    *queries.HANDLERS,
+    *vfs.HANDLERS,
+    *search.HANDLERS,
+    *anchors.HANDLERS,
+    *sessions.HANDLERS,
+    *flush.HANDLERS,
+    *locks.HANDLERS,
+    *export.HANDLERS,
+)
 
 
 class JobRunner:

@@ -5,25 +5,26 @@ import logging
 import os
 import sys
 import threading
-from collections.abc import Iterable
+import time
+from collections.abc import Callable, Iterable
 from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import NoReturn
 
 from msgspec import Raw
 
+from cortex.base.system import process_memory
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.server import DaemonServer, run_alone
 from cortex.base.system.git_program import trust_folders
 from cortex.base.system.mount_views import sees_same_files
+from cortex.code.residents import ResidentPool, ResidentSlot
 from cortex.code.resolve.cache import PROCESS_CACHE
 from cortex.code.versions.watch_threads import WATCHERS
 from cortex.code.worker import messages
 from cortex.code.worker.files import WorkerFiles, identify_build
-from cortex.code.worker.handlers import HANDLERS, Handler
-from cortex.code.worker.memory_limit import MemoryLimit
 from cortex.code.worker.messages import JobDeclined, JobFailure, JobSuccess, ProgressUpdate, RunOrder
-from cortex.code.worker.runner import JobRunner
+from cortex.code.worker.runner import HANDLERS, Handler, JobRunner
 from cortex.errors import CortexError, Internal, Unavailable
 
 JOBS_MAX = 128
@@ -34,6 +35,13 @@ FIRST_JOB_SECONDS = 60
 GC_THRESHOLD = 50_000
 
 logger = logging.getLogger("cortex.code.worker")
+
+# Background work stops at this fraction of the limit, so that it does not fill caches that must then be emptied.
+BACKGROUND_SHARE = 0.85
+# After this long without a job, caches are emptied in all but the workspace that was used last.
+UNUSED_SECONDS = 600
+# Caches in use are emptied at most this often, so that a workspace that needs more than the limit stays usable.
+TRIM_SECONDS = 30
 
 
 def main(handlers: Iterable[Handler] = HANDLERS) -> NoReturn:
@@ -143,3 +151,35 @@ class WorkerServer(DaemonServer):
             logger.exception("%s failed", order.kind)
             fault = Internal(f"{order.kind} failed with {type(error).__name__}", f"{self.files.log} has the details")
             running.outcome = JobFailure.from_error(fault)
+
+
+class MemoryLimit:
+    """The memory limit, which is enforced by emptying the caches of open resources, least recently used first."""
+
+    def __init__(self, measure_mb: Callable[[], float | None] = process_memory.measure_resident_mb) -> None:
+        self.limit_mb = float("inf")
+        self._measure_mb = measure_mb
+
+    def make_room(self, residents: ResidentPool) -> bool:
+        """Trim caches as needed, and return whether there is room for background work."""
+        slots = residents.list_slots()
+        now = time.monotonic()
+        for slot in reversed(slots):
+            may_trim = slot.trimmed_at < min(slot.used_at, now - TRIM_SECONDS)
+            is_unused = slot is not slots[0] and now - slot.used_at > UNUSED_SECONDS
+            if may_trim and (is_unused or self._exceeds(1)):
+                _trim(slot, in_use=slot is slots[0])
+        return not self._exceeds(BACKGROUND_SHARE)
+
+    def measure_room_mb(self) -> float:
+        return self.limit_mb - (self._measure_mb() or 0)
+
+    def _exceeds(self, share: float) -> bool:
+        return (self._measure_mb() or 0) > share * self.limit_mb
+
+
+def _trim(slot: ResidentSlot, *, in_use: bool) -> None:
+    if not slot.users:
+        slot.visit(lambda resident: resident.trim_in_use() if in_use else resident.trim())
+        slot.trimmed_at = time.monotonic()
+        process_memory.trim()

@@ -8,7 +8,7 @@ from contextlib import suppress
 from itertools import islice
 
 from cortex.base.progress import ignore_progress
-from cortex.code.index import garbage, tree_rows
+from cortex.code.index import blob_rows, tree_rows
 from cortex.code.index.index_file import IndexFile
 from cortex.code.index.view import IndexedTree
 from cortex.code.trees.open_trees import OpenTrees
@@ -75,4 +75,4 @@ def collect_garbage(index: IndexFile, trees: OpenTrees, now: int) -> Iterator[No
             with suppress(Unavailable):  # git has pruned the commit
                 used.update(entry.blob for entry in trees.git.list_commit(base).values())
         yield
-    garbage.collect_blobs(index, used, now)
+    blob_rows.collect_blobs(index, used, now)

@@ -22,7 +22,7 @@ from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions.watch_threads import WATCHERS
-from cortex.code.workspaces import access, background, jobs, locating, registry, verification
+from cortex.code.workspaces import access, background, backup, jobs, locating, registry
 from cortex.code.workspaces.session_rows import count_sessions
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid
@@ -112,8 +112,8 @@ def verify_workspace(ctx: JobContext, job: jobs.VerifyWorkspace) -> WorkspaceVer
     """Check both databases, then reread every file of the caller's tree, ignoring cached stat data."""
     target = access.find_target(ctx, job)
     with access.use_workspace(ctx, target.record) as workspace:
-        content_count, problems = verification.check_work_file(workspace.work_db, ctx.progress)
-        if repairs := verification.check_index(workspace.index.db, ctx.progress):
+        content_count, problems = backup.check_work_file(workspace.work_db, ctx.progress)
+        if repairs := backup.check_index(workspace.index.db, ctx.progress):
             workspace.index.reset()
             workspace.check_index()
         tree = workspace.tree(start=target.root)

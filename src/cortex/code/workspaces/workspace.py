@@ -10,17 +10,18 @@ from weakref import WeakSet
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import process_memory
 from cortex.code import work_file
-from cortex.code.index import blob_rows, garbage, tree_rows
+from cortex.code.index import blob_rows, tree_rows
 from cortex.code.index.index_file import DAMAGE, IndexFile
 from cortex.code.index.indexer import BlobIndexer, make_key
 from cortex.code.index.parsers import PARSERS
+from cortex.code.index.tree_rows import TreeRow
 from cortex.code.index.view import IndexedTree
 from cortex.code.jobs import CodeSettings
 from cortex.code.journal import recovery
 from cortex.code.model import WorkspaceRecord
 from cortex.code.residents import Resident
 from cortex.code.resolve.cache import PROCESS_CACHE
-from cortex.code.storage import identify_file, unsynced_transaction
+from cortex.code.storage import identify_file, transaction, unsynced_transaction
 from cortex.code.trees.comparison import compare_trees
 from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.model import SeenChange, Worktree
@@ -31,10 +32,10 @@ from cortex.code.versions import recording, rows
 from cortex.code.versions.store import TreeStore, VirtualTree
 from cortex.code.workspaces import background
 from cortex.code.workspaces.session_rows import find_session
-from cortex.code.workspaces.tree_state import refresh_tree
-from cortex.errors import NotFound
+from cortex.db.connect import Tx
+from cortex.errors import NotFound, Unavailable
 from cortex.git.git_layout import find_git_folders
-from cortex.git.model import FileEntry, PathChange
+from cortex.git.model import FileEntry, PathChange, compare_files
 
 # A listener receives each batch of changes on disk at least once, inside a transaction of the workspace database. For a
 # new worktree, the changes are its differences from HEAD. A listener must not refresh a tree.
@@ -49,6 +50,9 @@ _EMBEDDING_SECONDS = 30
 # The memory needed to open a large tree, and to return to one that is open.
 _NEW_VIEW_MB = 30
 _SWITCH_MB = 15
+
+# If HEAD has moved and more files than this have changed, the tree is stored relative to the new HEAD.
+_DIFFERENCES_MAX = 500
 
 
 class Workspace(Resident):
@@ -152,7 +156,7 @@ class Workspace(Resident):
         """Detect the changes in a tree, without parsing anything."""
         if isinstance(tree, DiskTree):
             with recovery.lock_folders(self.folder, self.work_db, progress):
-                refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
+                _refresh_tree(self.index, self.trees, tree, partial(self._announce, tree), progress)
             self.trees.learn_submodules(tree)
             if tree not in self._recorded:
                 with work_file.translate_errors(self.work_db.filename):
@@ -317,8 +321,68 @@ class Workspace(Resident):
         if time.monotonic() < self._embedding_until:
             return
         PARSERS.warm_up()
-        if garbage.is_collection_due(self.index, int(time.time())):
+        if blob_rows.is_collection_due(self.index, int(time.time())):
             yield from background.collect_garbage(self.index, self.trees, int(time.time()))
         if self._views and self.index.is_current():
             with suppress(ChangedMeanwhile):  # the next query starts with a new resolver anyway
                 yield from background.warm_resolver(next(reversed(self._views.values())))
+
+
+def _refresh_tree(
+    index: IndexFile,
+    trees: OpenTrees,
+    tree: DiskTree,
+    announce: Callable[[Sequence[SeenChange]], None],
+    progress: Progress,
+) -> None:
+    """Bring a tree up to date with its folder.
+
+    Changes are announced before they are recorded, so a crash may repeat an announcement but never drops one. The
+    caller must hold the scan lock, so that processes announce changes in the order in which they happened.
+    """
+
+    def record(changes: Sequence[SeenChange]) -> None:
+        announce([change for change in changes if change.new or not tree.is_hidden(change.path)])
+        tree.apply(changes)
+        tree.note_previous(changes)
+        with transaction(index.db) as tx:
+            tree_rows.save_changes(tx, tree.root, changes, tree.revision)
+
+    row = tree_rows.find_tree(index.db, tree.root)
+    if row is None or row.revision != tree.revision:
+        _load(index.db, trees, tree, row)
+    head = tree.head
+    fingerprints = tree.fingerprints
+    tree.refresh(record, progress)
+    if tree.fingerprints != fingerprints:
+        tree_rows.save_fingerprints(index.db, tree.root, tree.fingerprints)
+    has_left_base = row is not None and tree.head.commit not in {head.commit, row.base}
+    if has_left_base and len(tree.previous) > _DIFFERENCES_MAX:
+        _store(index.db, tree, trees.open_commit(tree.head.commit))
+
+
+def _load(db: Tx, trees: OpenTrees, tree: DiskTree, row: TreeRow | None) -> None:
+    """Load the state that any process last saved. A folder without saved state starts from its HEAD."""
+    tree.suspect()
+    if row is not None:
+        with suppress(Unavailable):  # git has pruned the base commit, or git is unavailable
+            tree.copy_files(trees.open_commit(row.base))
+            differences = tree_rows.read_differences(db, row.id)
+            tree.apply(differences)
+            tree.note_previous(differences)
+            tree.fingerprints = tree_rows.read_fingerprints(db, row.id)
+        if tree.revision == row.revision:
+            return
+    base = trees.open_head(tree)
+    if row is not None or not tree.files:
+        tree.copy_files(base)
+    _store(db, tree, base)
+
+
+def _store(db: Tx, tree: DiskTree, base: Tree) -> None:
+    differences = compare_files(base.files, tree.files)
+    tree.previous.clear()
+    tree.note_previous(differences)
+    with transaction(db):
+        tree_rows.start_tree(db, tree.root, base.head.commit)
+        tree_rows.save_changes(db, tree.root, differences, tree.revision)

@@ -1,6 +1,8 @@
 """The single entry point for changing files, on disk or in a virtual tree."""
 
-from collections.abc import Callable, Sequence
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -11,10 +13,14 @@ from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code import work_file
 from cortex.code.journal import targets
 from cortex.code.journal.index_spelling import plan_respellings
+from cortex.code.locks import leases
+from cortex.code.merge.worktree.drafts import DraftTree
+from cortex.code.merge.worktree.renames import find_folder_moves, find_renames
 from cortex.code.storage import hold_lock, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.spelling import FoldedPaths, Spellings
 from cortex.code.trees.tree import Tree
+from cortex.code.trees.walker import is_in_tool_folder
 from cortex.code.versions import recording
 from cortex.code.versions.model import OMISSION_TEXTS, FileVersion, StoredTree
 from cortex.code.versions.store import VirtualTree
@@ -22,19 +28,18 @@ from cortex.code.workspaces import session_rows
 from cortex.code.workspaces.session_guards import may_write, require_running
 from cortex.code.workspaces.workspace import Workspace
 from cortex.code.writing import disk
-from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch
-from cortex.code.writing.exposure import refuse_exposure
-from cortex.code.writing.fencing import check_locks
-from cortex.code.writing.lock_moves import move_locks
+from cortex.code.writing.batch import FOLLOW_CAUSE, FileWrite, WriteBatch, check_locks
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, OutOfScope, Sensitive, TooLarge, Unavailable, VersionConflict
 from cortex.git import paths
 from cortex.git.blobs import CONTENT_BYTES_MAX, hash_blob
-from cortex.git.model import LINK, REGULAR, PathChange
+from cortex.git.model import LINK, REGULAR, FileEntry, PathChange, compare_files
 
 # For these causes, a secrets file that git tracks is merged like any other, and conflicts if both sides changed it.
 _MERGING_CAUSES = {"merge", "flush", "follow"}
 _UNSAVED_HINT = "change it with an editor or the shell, or move it away first"
+
+_RULES_NAME = ".gitignore"
 
 
 class _Step(NamedTuple):
@@ -153,7 +158,7 @@ def _record_steps(
     store = workspace.store
     replaced = [store.read_latest(row, file.path) for file in batch.files]
     _check_batch(workspace, tree, batch, replaced)
-    move_locks(workspace, tree, batch)
+    _move_locks(workspace, tree, batch)
     written = [
         old if old.entry == step.new.entry else store.add_version(row, old, step.new, step.content)
         for step, old in zip(steps, replaced, strict=True)
@@ -191,7 +196,7 @@ def _write_to_disk(workspace: Workspace, tree: DiskTree, batch: WriteBatch) -> l
     steps = _plan_steps(workspace, batch, recording.keep_current(store, tree, row, names))
     _refuse_data_loss(workspace, tree, batch, steps)
     if not workspace.may_read_secrets and batch.cause != "follow":  # following a target only copies the target's files
-        refuse_exposure(tree, {new.path: b"" if new.mode == LINK else content or b"" for _, new, content in steps})
+        _refuse_exposure(tree, {new.path: b"" if new.mode == LINK else content or b"" for _, new, content in steps})
     if not store.budget.megabytes:
         steps = [step._replace(new=replace(step.new, omitted="budget")) if step.content else step for step in steps]
     written: list[FileVersion] = []
@@ -248,3 +253,89 @@ def _run_journal(
     contents = {step.new.blob: step.content for step in steps}
     permissions = {step.new.path: step.new.permissions for step in steps if step.new.permissions}
     disk.write_files(workspace, root, [step.change for step in steps], contents.get, record, permissions, respellings)
+
+
+def _refuse_exposure(tree: DiskTree, written: Mapping[str, bytes]) -> None:
+    """Raise Forbidden if a write would expose an ignored file.
+
+    `written` maps each changed path to its new content, which is empty if the file is deleted or becomes a link.
+    """
+    new_rules = {paths.parent(path): text for path, text in written.items() if Path(path).name.lower() == _RULES_NAME}
+    for folder, text in new_rules.items():
+        is_harmless = _only_ignores_more(_read_rules(tree.root / folder), text)
+        if not is_harmless and any(_list_exposed(tree, folder, new_rules)):
+            message = f"cannot change {paths.join(folder, _RULES_NAME)}: an ignored file would become readable"
+            raise Forbidden(message, "change it on that machine, or use an admin key for all projects")
+
+
+def _read_rules(folder: Path) -> bytes:
+    """Read a folder's `.gitignore`. Like git, ignore it if it is a link."""
+    file = folder / _RULES_NAME
+    return file.read_bytes() if file.is_file() and not file.is_symlink() else b""
+
+
+def _only_ignores_more(old: bytes, new: bytes) -> bool:
+    """Check whether the old lines remain in order, and no added line is a negation."""
+    remaining = old.removesuffix(b"\n").split(b"\n") if old else []
+    for line in new.split(b"\n"):
+        if remaining and line == remaining[0]:
+            del remaining[0]
+        elif line.removeprefix(b"\xef\xbb\xbf").startswith(b"!"):
+            return False
+    return not remaining
+
+
+def _list_exposed(tree: DiskTree, top: str, new_rules: Mapping[str, bytes]) -> Iterator[str]:
+    """Yield the ignored files below `top` that the new rules would expose, disregarding git's global rules."""
+    from cortex.documents.formats.sources import ignore_rules  # loads the importers, which most writes do not need
+
+    def read_folder(folder: str) -> list[ignore_rules.IgnoreFile]:
+        place = tree.root / folder
+        text = new_rules[folder] if folder in new_rules else _read_rules(place)
+        exclude = place / ".git/info/exclude"
+        texts = [exclude.read_bytes(), text] if exclude.is_file() else [text]
+        return [ignore_rules.parse_ignore_file(place, each) for each in texts if each]
+
+    above = reversed(list(paths.ancestors(top)))
+    waiting = [(top, [rules for folder in above for rules in read_folder(folder)])]
+    while waiting:
+        folder, inherited = waiting.pop()
+        rules = inherited + read_folder(folder)
+        for entry in list(os.scandir(tree.root / folder)) if (tree.root / folder).is_dir() else ():
+            path = paths.join(folder, entry.name)
+            is_folder = entry.is_dir(follow_symlinks=False)
+            if entry.name == ".git" or path in tree.files or is_in_tool_folder(tree.root, path):
+                continue
+            if ignore_rules.is_ignored(tree.root / path, rules, is_folder=is_folder):
+                continue
+            if is_folder:
+                waiting.append((path, rules))
+            elif tree.walker.is_ignored(path):
+                yield path
+
+
+def _move_locks(workspace: Workspace, tree: Tree, batch: WriteBatch) -> None:
+    """Move the locks of renamed paths. Call this in the write's transaction, before the files change.
+
+    Only renames in the main checkout count, because until then other agents know the file by its old path.
+    """
+    deleted = [file.path for file in batch.files if file.content is None]
+    if not deleted or tree.root != workspace.trees.root:
+        return
+    vacated = set(deleted).union(*map(paths.ancestors, deleted))
+    affected = [lease for lease in leases.list_leases(workspace.work_db) if lease.target.path in vacated]
+    moves = _find_moves(tree, batch, workspace.trees.algorithm) if affected else {}
+    for lease in affected:
+        if path := moves.get(lease.target.path):
+            leases.move_lease(workspace.work_db, lease, path)
+
+
+def _find_moves(tree: Tree, batch: WriteBatch, algorithm: str) -> dict[str, str]:
+    result = DraftTree(tree)
+    for file in batch.files:
+        if file.content is None:
+            result.remove_file(file.path)
+        else:
+            result.put_file(file.path, FileEntry(hash_blob(file.content, algorithm)), partial(bytes, file.content))
+    renames = find_renames(tree, result, compare_files(tree.files, result.files))
+    return renames | find_folder_moves(result, renames)

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.db.connect import Tx
-from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored import file_parts
 from cortex.ledger.mark_entries import ENTRY_GONE
 from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
@@ -165,7 +165,7 @@ def count_documents(tx: Tx, project: str, now: str) -> dict[str, tuple[int, str]
     times: dict[str, dict[str, str]] = defaultdict(dict)
     for name, fact_id, recorded_at in rows:
         times[name][fact_id] = recorded_at
-    outlived = entry_marks.list_marked(tx, ENTRY_GONE)
+    outlived = file_parts.list_marked(tx, ENTRY_GONE)
     present = (name for name in sorted(times) if not outlived.issuperset(times[name]))
     return {name: (len(times[name]), max(times[name].values())) for name in present}
 

@@ -15,7 +15,7 @@ from cortex.documents.entries import document_facts
 from cortex.documents.entries.rule import Decision, Statement
 from cortex.documents.formats import document_names
 from cortex.documents.formats.items import Item
-from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored import file_parts
 from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTATED
 from cortex.memory.facts import lookup, marks
@@ -95,7 +95,7 @@ def read_statement(tx: Tx, fact_id: str, now: str) -> StoredStatement | None:
         decision = "dismissed"
     elif _is_corrected(tx, chain, entry):
         decision = "corrected"
-    elif entry_marks.is_marked(tx, RESTATED, fact_id):
+    elif file_parts.is_marked(tx, RESTATED, fact_id):
         decision = "restated"
     return StoredStatement(last, entry, edits, decision, dismissal, has_lapsed, undone)
 

@@ -4,10 +4,10 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.documents.entries.rule import Action
-from cortex.documents.stored import entry_marks
+from cortex.documents.stored import file_parts
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import DECISION, ENDING_DIGITS, OVERRULED_BY_KEY, OVERRULES_KEY, is_of_kind_sql
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact
 from cortex.memory.review import decisions
 from cortex.memory.versions import histories
@@ -22,8 +22,8 @@ _LINKS_TO = (
 def continue_statement(tx: Tx, log: LogAppender, earlier_id: str, later_id: str, project: str) -> None:
     """Record that a stored fact continues an earlier one. Call it in the transaction that ends the earlier one."""
     histories.join(tx, log, earlier_id, later_id, project)
-    pins.pass_pin(tx, log, earlier_id, later_id, project)
-    entry_marks.pass_restated(tx, log, earlier_id, later_id, project)
+    marks.pass_pin(tx, log, earlier_id, later_id, project)
+    file_parts.pass_restated(tx, log, earlier_id, later_id, project)
     if marks.is_in_use(tx, DECISION) and marks.can_mark(tx, log.actor):
         _pass_review_decisions(tx, log, earlier_id, later_id, project)
 
@@ -37,7 +37,7 @@ def find_correction(tx: Tx, fact: Fact, action: Action) -> Fact | None:
         return fact
     if OVERRULES_KEY not in (fact.meta or ()) or _is_reviewed(tx, fact.id):
         return None
-    return entry_marks.find_overruled(tx, fact.id)
+    return file_parts.find_overruled(tx, fact.id)
 
 
 def build_next_meta(tx: Tx, fact: Fact, action: Action) -> dict[str, Any]:

@@ -16,9 +16,8 @@ from cortex.base.rule_scopes import AGENT_FOLDERS
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system import files
 from cortex.documents import privacy
-from cortex.documents.following import branches, moves
-from cortex.documents.following.branches import BranchTip, read_git
-from cortex.documents.following.source_run import SourceRun
+from cortex.documents.following import moves, source_run
+from cortex.documents.following.source_run import BranchTip, SourceRun, read_git
 from cortex.documents.formats import discovery
 from cortex.documents.formats.discovery import Discovered, GitFiles
 from cortex.documents.formats.sources import folders
@@ -359,7 +358,7 @@ async def _choose_view(run: SourceRun) -> AsyncIterator[DiskView]:
         return
     tip = None
     try:
-        tip = await asyncio.to_thread(branches.choose_tip, run, root) if root else None
+        tip = await asyncio.to_thread(source_run.choose_tip, run, root) if root else None
     except Conflict as error:
         if not run.is_requested:
             raise

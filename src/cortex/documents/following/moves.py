@@ -7,8 +7,7 @@ from typing import Literal
 
 from msgspec import structs
 
-from cortex.documents.following.branches import read_git
-from cortex.documents.following.source_run import SourceRun, build_naming
+from cortex.documents.following.source_run import SourceRun, build_naming, read_git
 from cortex.documents.formats import files
 from cortex.documents.watchlist import check, checkouts, sources
 from cortex.documents.watchlist.sources import FollowedFile, FollowedSource

@@ -4,7 +4,7 @@ import glob
 import hashlib
 import os
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from fnmatch import fnmatchcase
 from functools import cache
@@ -14,15 +14,15 @@ from typing import NamedTuple
 from msgspec import Struct, structs
 
 from cortex.base import limits
-from cortex.base.rule_scopes import AGENT_FOLDERS, RuleScope, Scopes, has_rule_name
+from cortex.base.rule_scopes import AGENT_FOLDERS, EVERYWHERE, RuleScope, Scopes, derive_scope, has_rule_name
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.base.system import client_folders
 from cortex.documents.formats import document_names, file_kinds, files, note_paths, readers, rule_imports
-from cortex.documents.formats.inherited_scopes import FileReference, inherit_scopes, read_own_scope
 from cortex.documents.formats.items import Item, sanitize_label
-from cortex.documents.formats.notes import decisions, markdown
+from cortex.documents.formats.notes import decisions, front_matter, markdown
+from cortex.documents.formats.notes.properties import NoteProperties
 from cortex.documents.formats.sources.folders import SkippedFile, find_boilerplate_reason, is_markdown
 from cortex.errors import CortexError
 from cortex.settings import project_detection
@@ -303,8 +303,8 @@ def _assign_scopes(
     teams = standalone | {each.target for each in references if not by_path[each.origin].is_private}
     teams = {path for path in teams & by_path.keys() if not by_path[path].is_private}
     counted = [each for each in references if not (by_path[each.origin].is_private and each.target in teams)]
-    read_own = cache(lambda path: read_own_scope(path, by_path[path].project, root))
-    inherited = inherit_scopes(counted, standalone, read_own)
+    read_own = cache(lambda path: _read_own_scope(path, by_path[path].project, root))
+    inherited = _inherit_scopes(counted, standalone, read_own)
     # A stored scope also shows that a file is a rule, if its name does not.
     rules = {each.target for each in counted if by_path[each.origin].kind not in PASSIVE_KINDS}
     unnamed = {path for path in rules if classify_path(path.as_posix()) in {None, "decision", "memory bank"}}
@@ -481,7 +481,7 @@ def _find_skip_reason(
     data = files.read_whole(candidate.path, limits.IMPORT_MARKDOWN_BYTES_MAX)
     place = project_detection.resolve_path(candidate.path)
     # Two packages with the same rules each need their own facts.
-    scopes = candidate.scopes or (read_own_scope(candidate.path, candidate.project, root),)
+    scopes = candidate.scopes or (_read_own_scope(candidate.path, candidate.project, root),)
     digest = hashlib.sha256(data).digest(), scopes
     for mark, same in ((place, "links to"), (digest, "has the same content as")):
         if mark in known:
@@ -502,3 +502,58 @@ def _has_only_references(lines: list[str], *, is_index: bool) -> bool:
         refers[number] or (line.startswith("#") and (number == 0 or refers[number + 1]))
         for number, line in enumerate(lines)
     )
+
+
+class FileReference(NamedTuple):
+    """A link or an import. `is_alias` if `origin` only stands for `target`, and has no text of its own."""
+
+    origin: Path
+    target: Path
+    is_alias: bool
+
+
+def _read_own_scope(path: Path, project: str, root: Path | None) -> RuleScope:
+    """Return the scope that a file has by its path and front matter. A link has its target's front matter."""
+    try:
+        files.check_size(path)
+        lines = files.read_text(path, limits.IMPORT_MARKDOWN_BYTES_MAX).split("\n")
+    except CortexError, OSError:
+        lines = [""]  # discovery reports the file when it reads it
+    front = NoteProperties(front_matter.extract(lines, after_comments=True).properties).meta
+    name = path.relative_to(root).as_posix() if root and path.is_relative_to(root) else f"/{path.as_posix()}"
+    return derive_scope(project, name.encode(errors="replace").decode(), front)
+
+
+def _inherit_scopes(
+    references: Sequence[FileReference], standalone: Collection[Path], read_own: Callable[[Path], RuleScope]
+) -> Mapping[Path, Scopes]:
+    """Return the scopes of the targets. `standalone` files count without a reference."""
+    paths = {path for origin, target, _ in references for path in (origin, target)}
+    own = {path: read_own(path) for path in paths}
+    scopes = {path: {own[path]} if path in standalone else set() for path in paths}
+    has_grown = True
+    while has_grown:
+        has_grown = False
+        for origin, target, is_alias in references:
+            passed = {_pass_on(scope, own[target], is_alias=is_alias) for scope in scopes[origin]}
+            has_grown = has_grown or not passed <= scopes[target]
+            scopes[target] |= passed
+    return {target: _drop_covered(scopes[target]) for _, target, _ in references}
+
+
+def _pass_on(scope: RuleScope, own: RuleScope, *, is_alias: bool) -> RuleScope:
+    """Return what a target inherits. "For the frontend, see @web/AGENTS.md" does not make those rules general."""
+    is_in_tool_folder = own.folder.rpartition("/")[2].startswith(".") and own.folder != ".github"
+    if is_alias or is_in_tool_folder or not _covers(scope, own):
+        return scope
+    return structs.replace(own, activation=scope.activation)
+
+
+def _covers(outer: RuleScope, inner: RuleScope) -> bool:
+    if outer != RuleScope(outer.folder):
+        return False
+    return outer == EVERYWHERE[0] or f"{inner.folder}/".startswith(f"{outer.folder}/")
+
+
+def _drop_covered(scopes: set[RuleScope]) -> Scopes:
+    return tuple(sorted(scope for scope in scopes if not any(_covers(other, scope) for other in scopes - {scope})))

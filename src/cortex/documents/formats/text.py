@@ -1,16 +1,22 @@
 """Plain text, imported as one fact per paragraph. Long paragraphs are split."""
 
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
 
 from cortex.base import limits
-from cortex.documents.formats import files, split_text
+from cortex.base.sentences import CUT_POINT
+from cortex.documents.formats import files
 from cortex.documents.formats.items import Item, ReadOptions, Skip, check_text_item
 
 IMPORT_PARAGRAPH_CHARS = 2_000
 IMPORT_PARAGRAPH_CHARS_MAX = 64 * IMPORT_PARAGRAPH_CHARS
+
+# Match at most three closing quotes or brackets. Unbounded repetition could take quadratic time.
+_SENTENCE_END = re.compile(CUT_POINT)
+_SPACE = re.compile(r"\s")
 
 
 class _Paragraph(msgspec.Struct, frozen=True):
@@ -24,7 +30,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Item | Skip]:
         if isinstance(paragraph, Skip):
             yield paragraph
             continue
-        for offset, piece in split_text.split(paragraph.text, IMPORT_PARAGRAPH_CHARS):
+        for offset, piece in split_prose(paragraph.text, IMPORT_PARAGRAPH_CHARS):
             line = paragraph.line + paragraph.text.count("\n", 0, offset)
             yield check_text_item(Item(content=piece, source=f"{name}:{line}", where=f"line {line}"))
 
@@ -46,3 +52,24 @@ def _read_paragraphs(path: Path, codec: str | None) -> Iterator[_Paragraph | Ski
             chars += len(line)
     if pending:
         yield _Paragraph(first, "\n".join(pending))
+
+
+def split_prose(text: str, chars_max: int) -> Iterator[tuple[int, str]]:
+    """Yield stripped pieces of at most `chars_max` characters, each with its offset."""
+    start = 0
+    while start < len(text):
+        end = _find_split_point(text, start, chars_max)
+        piece = text[start:end]
+        if piece.strip():
+            yield start + len(piece) - len(piece.lstrip()), piece.strip()
+        start = end
+
+
+def _find_split_point(text: str, start: int, chars_max: int) -> int:
+    if len(text) - start <= chars_max:
+        return len(text)
+    for boundary in (_SENTENCE_END, _SPACE):
+        ends = [found.end() for found in boundary.finditer(text, start, start + chars_max)]
+        if ends:
+            return ends[-1]
+    return start + chars_max

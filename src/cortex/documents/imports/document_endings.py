@@ -14,7 +14,7 @@ from cortex.documents.entries import document_facts, statements
 from cortex.documents.entries.document_facts import DocumentIndex
 from cortex.documents.imports import import_changes
 from cortex.documents.imports.import_changes import EntriesMarked, FileChangesImported, ImportedChange
-from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored import file_parts
 from cortex.documents.stored.file_parts import FilePart
 from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import RevisionConflict
@@ -62,7 +62,7 @@ async def end_document(ctx: Context, name: str, project: str, *, dry_run: bool, 
         if not missing:
             return endings, []
         endings, kept = decide_endings(tx, endings, now)
-        return endings, [fact for fact in kept if not entry_marks.is_marked(tx, ENTRY_GONE, fact.id)]
+        return endings, [fact for fact in kept if not file_parts.is_marked(tx, ENTRY_GONE, fact.id)]
 
     endings, outlived = await ctx.database.read(read)
     if not dry_run:

@@ -28,7 +28,7 @@ from cortex.documents.imports.import_changes import ImportedChange, NewVersion, 
 from cortex.documents.imports.import_decisions import EntryJudge, Verdict
 from cortex.documents.imports.import_task import ImportTask, Part
 from cortex.documents.imports.known_facts import KnownFact, KnownFacts, hash_details, shorten_source
-from cortex.documents.stored import entry_marks, file_parts
+from cortex.documents.stored import file_parts
 from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import Conflict, CortexError
 from cortex.ledger.mark_entries import ENTRY_GONE, OVERRULES_KEY
@@ -97,7 +97,7 @@ class DocumentUpdate:
         self._shared: dict[str, Fact] = {}
         self._has_past = bool(self._known.ids or task.decisions.read_past(tx, task.project))
         self._has_past |= bool(task.open_line and task.decisions.read_forgotten(tx, task.ctx))
-        self._outlived = entry_marks.list_marked(tx, ENTRY_GONE) if self._known.ids else set()
+        self._outlived = file_parts.list_marked(tx, ENTRY_GONE) if self._known.ids else set()
         # The entries to pair, and by the hash of each paired entry, the fact of its earlier version.
         self._unpaired: list[Item] = []
         self._unpaired_bytes = 0

@@ -17,12 +17,12 @@ from msgspec import structs
 from cortex.db.connect import Tx, query_value
 from cortex.documents.formats import file_kinds, readers
 from cortex.documents.formats.items import Entry, Item, Skip
-from cortex.documents.formats.notes import long_sections, markdown
+from cortex.documents.formats.notes import markdown, sections
 from cortex.documents.formats.notes.markdown import FormerPart
 from cortex.documents.imports.import_decisions import EntryJudge, Verdict
 from cortex.documents.imports.import_task import ImportTask
 from cortex.errors import CortexError
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import slots
 
@@ -66,12 +66,12 @@ async def read_remaining(task: ImportTask) -> Iterator[Entry] | None:
 
 def _has_pin(tx: Tx, task: ImportTask) -> bool:
     query = "SELECT 1 FROM json_each(?) AS pin CROSS JOIN revision AS r ON r.id = pin.value WHERE instr(r.key, ?) = 1"
-    return query_value(tx, f"{query} LIMIT 1", (str(pins.list_pinned_rows(tx)), f"{task.name}#")) is not None
+    return query_value(tx, f"{query} LIMIT 1", (str(marks.list_pinned_rows(tx)), f"{task.name}#")) is not None
 
 
 async def _find_former_splits(task: ImportTask, present: list[Item]) -> list[Item]:
     """Return the earlier parts of the sections that are now split elsewhere, if the user decided about one."""
-    if sum(len(item.content) for item in present) <= long_sections.IMPORT_SECTION_CHARS:
+    if sum(len(item.content) for item in present) <= sections.IMPORT_SECTION_CHARS:
         return []
     options = task.request.read_options()
     items = await asyncio.to_thread(markdown.list_former_splits, task.path, task.name, options, task.format)

@@ -10,12 +10,12 @@ from cortex.base import limits
 from cortex.db.connect import Tx
 from cortex.documents.entries import document_facts, versions
 from cortex.documents.imports.import_task import ImportTask
-from cortex.documents.stored import entry_marks, import_runs
+from cortex.documents.stored import file_parts, import_runs
 from cortex.documents.stored.import_runs import ImportRun
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENTRY_GONE, RESTORED
 from cortex.memory.changes import facts
-from cortex.memory.facts import marks, pins
+from cortex.memory.facts import marks
 from cortex.memory.gate.time_view import clamp_clock_step
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
@@ -50,7 +50,7 @@ class FileChangesImported(Command[int], frozen=True, kw_only=True, tag="file_cha
     def apply(self, tx: Tx, log: LogAppender) -> int:
         duplicates = 0
         for new in (change.new for change in self.changes if change.new.pinned and change.if_revision is None):
-            pins.add_pin(tx, log, new.id, new.project)  # Pin first, because the changes must directly precede the run.
+            marks.add_pin(tx, log, new.id, new.project)  # Pin first, because the changes must directly precede the run.
         for change in self.changes:
             if change.successor is not None:
                 versions.continue_statement(tx, log, change.new.id, change.successor, change.new.project)
@@ -108,8 +108,8 @@ def _complete_version(tx: Tx, log: LogAppender, version: NewVersion) -> None:
     if version.earlier_id is None:
         return
     versions.continue_statement(tx, log, version.earlier_id, version.id, version.project)
-    if not pins.is_pinned(tx, log, version.earlier_id):  # its key may have brought another's pin
-        pins.set_pinned(tx, log, version.id, version.project, pinned=False)
+    if not marks.is_pinned(tx, log, version.earlier_id):  # its key may have brought another's pin
+        marks.set_pinned(tx, log, version.id, version.project, pinned=False)
 
 
 def _unpin_newcomers(tx: Tx, log: LogAppender, entries: Sequence[RevisionContent], stored: list[NewVersion]) -> None:
@@ -118,7 +118,7 @@ def _unpin_newcomers(tx: Tx, log: LogAppender, entries: Sequence[RevisionContent
     continuing = {version.id for version in stored}
     for new in entries:
         if new.key and new.key in vacated and new.id not in continuing and not new.pinned:
-            pins.set_pinned(tx, log, new.id, new.project, pinned=False)
+            marks.set_pinned(tx, log, new.id, new.project, pinned=False)
 
 
 def _end_on_recording(ending: ImportedChange, recorded_at: str) -> ImportedChange:
@@ -142,7 +142,7 @@ class EntriesMarked(Command[None], frozen=True, kw_only=True, tag="entries_marke
     def apply(self, tx: Tx, log: LogAppender) -> None:
         for fact_id, project in self.facts:
             if self.document is None:
-                entry_marks.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
+                file_parts.set_mark(tx, log, ENTRY_GONE, fact_id, project, is_set=self.is_gone)
             elif marks.can_mark(tx, log.actor):
                 marks.write_mark(tx, log, ENTRY_GONE, fact_id, project, document_facts.hash_document(self.document))
 

@@ -7,12 +7,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial
 
+import msgspec
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.letter_case import fold_case
+from cortex.base.rule_scopes import META_KEY
 from cortex.base.version import __version__
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, query_value
 from cortex.documents.formats import files
 from cortex.documents.formats.cortex4 import facts as cortex4_facts
 from cortex.documents.formats.cortex4 import votes as cortex4_votes
@@ -25,9 +27,8 @@ from cortex.documents.imports import (
     import_changes,
     import_cortex4_votes,
     import_edits,
-    renamed_projects,
+    import_task,
     section_origins,
-    section_scopes,
     suspect_files,
 )
 from cortex.documents.imports.document_updates import DocumentUpdate
@@ -51,6 +52,12 @@ IMPORT_BATCH_BYTES = 4 << 20
 # Each earlier revision counts as at least this size, so that a batch with history stays within LEDGER_BATCH_MAX.
 _REVISION_BYTES_MIN = 4 << 10
 _FORGOTTEN = "it was forgotten here; --restore-forgotten stores it again"
+
+_STORED = (
+    f"""SELECT meta -> '$."{META_KEY}"' FROM revision WHERE project_id = (SELECT id FROM project WHERE name = ?1)"""
+    " AND key >= ?2 || '#' AND key < ?2 || '$' AND retired_at IS NULL AND valid_until IS NULL"
+    f" AND instr(meta, '{META_KEY}') ORDER BY +id DESC LIMIT 1"
+)
 
 
 async def import_file(task: ImportTask) -> FileImported:
@@ -131,7 +138,7 @@ async def _open_entries(task: ImportTask) -> Iterator[Entry]:
     loop = asyncio.get_running_loop()
     entries = remaining or _spell_keys(task, _spell_projects(task, loop), loop)
     if task.format in markdown.FORMATS:
-        entries = await section_scopes.add_scopes(task, entries)
+        entries = await _add_scopes(task, entries)
     if task.blame and task.format in markdown.FORMATS:
         entries = section_origins.find_origins(task, entries)
     entries = task.count_remarks(entries)
@@ -181,7 +188,7 @@ def _accept_proposals(
 
 def _skip_forgotten(tx: Tx, task: ImportTask, batch: list[Entry]) -> list[Entry]:
     """Turn the exported facts that were forgotten here into skips."""
-    list_names = cache(partial(renamed_projects.list_names, tx, task.ctx))
+    list_names = cache(partial(import_task.list_names, tx, task.ctx))
 
     def check(entry: Entry) -> Entry:
         if isinstance(entry, Item) and entry.origin is not None:
@@ -412,3 +419,18 @@ def _measure_entry(entry: Entry) -> int:
         return 0
     earlier = entry.origin.earlier if entry.origin else ()
     return len(entry.content.encode()) + sum(max(_measure_entry(one), _REVISION_BYTES_MIN) for one in earlier)
+
+
+async def _add_scopes(task: ImportTask, entries: Iterator[Entry]) -> Iterator[Entry]:
+    """Add the request's scopes. Only discovery knows them, so any other import keeps those that are stored."""
+    if task.request.scopes is None:
+        stored = await task.ctx.database.read(lambda tx: query_value(tx, _STORED, (task.project, task.name)))
+        scopes = msgspec.json.decode(str(stored or "null"))
+    else:
+        scopes = msgspec.json.decode(msgspec.json.encode(task.request.scopes.get(task.name)))
+    if not scopes:
+        return entries
+    return (
+        structs.replace(entry, meta={**(entry.meta or {}), META_KEY: scopes}) if isinstance(entry, Item) else entry
+        for entry in entries
+    )

@@ -4,7 +4,8 @@ import asyncio
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import batched
 from pathlib import Path
@@ -21,7 +22,6 @@ from cortex.documents.formats.items import ReadOptions
 from cortex.documents.formats.notes import markdown, successors
 from cortex.documents.formats.sources.collect import SourceFile, SourceFiles
 from cortex.documents.formats.sources.folders import LOGSEQ_COPIES, SkippedFile
-from cortex.documents.imports import notion_exports
 from cortex.documents.imports.import_request import FileImported, ImportFiles, ImportReport, Skipped, report_unread
 from cortex.errors import CortexError
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -31,6 +31,8 @@ _MERGED_USERS = (
     "cannot keep users apart, because mem0's history.db does not record them; import the results of `get_all` as JSON,"
     " or pass --project to put the memories of all its users into one project"
 )
+
+_PAGE_ID = re.compile(r" ([0-9a-f]{32})(?:\.md|\.html|((?:_all)?\.csv))$")
 
 
 class ImportTarget(Protocol):
@@ -57,15 +59,15 @@ async def import_sources(
         await asyncio.to_thread(
             source_files.collect, request.paths, {request.paths[0]: request.name} if request.name else names
         )
-        is_notion = not (request.name or names) and notion_exports.has_pages(source_files.files)
+        is_notion = not (request.name or names) and _has_pages(source_files.files)
         pages = await target.list_documents() if is_notion else ()
-        notion_exports.keep_archive_names(source_files, pages)
+        _keep_archive_names(source_files, pages)
         sources, extra_names = await _keep_known_names(source_files, target)
         sources, repeated = await asyncio.to_thread(_join_linked_files, sources, source_files, request)
         sources = await asyncio.to_thread(lambda: [detect_source(source, request, naming) for source in sources])
         readable = await asyncio.to_thread(_mark_users, [each for each in sources if each.error is None], request)
         # Deleted files end first, so that a file which was moved finds its earlier facts ready to be continued.
-        moved = notion_exports.list_moved(sources, pages)
+        moved = _list_moved(sources, pages)
         deleted = [report_unread(name, "notion", ended=await target.end_document(name)) for name in moved]
         deleted += await _end_deleted(request, source_files, sources, target)
         imported = await _import_readable(readable, repeated, request, target)
@@ -242,3 +244,50 @@ def _find_deleted(folders: Sequence[SourceFile], documents: Sequence[str]) -> di
             if all(files.is_missing(Path(folder.path, spelling)) for spelling in spellings):
                 gone[name] = str(Path(folder.shown, within))
     return gone
+
+
+# Recognizes a later export of the same Notion pages. Each export has another name, but its pages keep their ids.
+
+
+def _has_pages(sources: Iterable[SourceFile]) -> bool:
+    return any(_PAGE_ID.search(source.name) for source in sources)
+
+
+def _keep_archive_names(source_files: SourceFiles, documents: Sequence[str]) -> None:
+    """Name each archive like the earlier one that had its pages, so that unchanged pages keep their facts."""
+    by_id = _index_pages(documents)
+    for archive in [folder.name for folder in source_files.folders if folder.name.lower().endswith(".zip/")]:
+        pages = [file.name.removeprefix(archive) for file in source_files.files if file.name.startswith(archive)]
+        earlier = Counter(
+            name.removesuffix(page)
+            for page in pages
+            for name in by_id.get(_find_id(page), ())
+            if name.endswith(f".zip/{page}")
+        )
+        if earlier and earlier.keys().isdisjoint(folder.name for folder in source_files.folders):
+            name = earlier.most_common(1)[0][0]
+            source_files.files = [_rename(file, archive, name) for file in source_files.files]
+            source_files.folders = [_rename(folder, archive, name) for folder in source_files.folders]
+
+
+def _list_moved(sources: Sequence[SourceFile], documents: Sequence[str]) -> list[str]:
+    """Return the documents of the pages that now have another title, parent or folder."""
+    present = {source.name for source in sources}
+    by_id = _index_pages(name for name in documents if name not in present)
+    return [name for source in sources if source.error is None for name in by_id.pop(_find_id(source.name), ())]
+
+
+def _find_id(name: str) -> str:
+    found = _PAGE_ID.search(name)
+    return found[1] + (found[2] or "") if found else ""
+
+
+def _index_pages(names: Iterable[str]) -> dict[str, list[str]]:
+    by_id: dict[str, list[str]] = defaultdict(list)
+    for name in filter(_find_id, names):
+        by_id[_find_id(name)].append(name)
+    return by_id
+
+
+def _rename(source: SourceFile, old: str, new: str) -> SourceFile:
+    return structs.replace(source, name=new + source.name.removeprefix(old)) if source.name.startswith(old) else source

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from msgspec import structs
 
@@ -19,7 +20,6 @@ from cortex.documents.formats.items import Entry, Item, Notice, Passage, Skip
 from cortex.documents.formats.notes.exported import ExportedItem
 from cortex.documents.formats.secret_places import SecretPlaces
 from cortex.documents.formats.sources.collect import LineOrigin, SourceFile
-from cortex.documents.imports import renamed_projects
 from cortex.documents.imports.import_cortex4_votes import VotesImport
 from cortex.documents.imports.import_decisions import EntryJudge, UserDecisions, Verdict
 from cortex.documents.imports.import_request import FileImported, ImportFiles, Skipped
@@ -29,10 +29,12 @@ from cortex.documents.stored.import_runs import ImportRun
 from cortex.errors import CortexError, Invalid, Sensitive, Unavailable
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
+from cortex.memory.changes import restored_facts
 from cortex.memory.changes.restored_facts import RestoredFact
 from cortex.memory.model import RevisionContent
+from cortex.memory.ops.facts import holding_back
 from cortex.memory.ops.facts.write import NewFact, decide
-from cortex.memory.projects import project_aliases
+from cortex.memory.projects import project_aliases, projects
 from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.renamed import refuse_recreating
@@ -43,6 +45,15 @@ EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY}
 
 # An entry of a file, and the fact that was built for it.
 Part = tuple[Item, RevisionContent]
+
+_RENAMES = (
+    "SELECT subject, project FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename'"
+    " ORDER BY ts, log, idx"
+)
+_HOMES = (
+    "SELECT name FROM project WHERE id IN (SELECT project_id FROM fact WHERE id = ?1"
+    " UNION ALL SELECT project_id FROM fact_by_tail WHERE tail >= ?2 AND tail < ?2 || 'g')"
+)
 
 
 class ImportTask:
@@ -198,7 +209,7 @@ class ImportTask:
 
     def follow_rename(self, tx: Tx, name: str, origin_id: str) -> str:
         """Return the present name of the project from which a fact was exported, and report a new one."""
-        present = renamed_projects.find_present_name(tx, self.ctx, name, origin_id)
+        present = _find_present_name(tx, self.ctx, name, origin_id)
         if present != name:
             self.notice(f"the project {name!r} is now called {present!r}")
         return present
@@ -333,3 +344,47 @@ def _decide_history(
         neighbours=_read_neighbours(item),
         keep_ending=not ctx.reach.limited,
     )
+
+
+def _find_present_name(tx: Tx, ctx: Context, name: str, origin_id: str) -> str:
+    """Return the present name of the project `name`, from which the fact `origin_id` was exported.
+
+    A new project may have taken the old name. The fact itself, even if it is erased, then shows which one is meant.
+    """
+    with holding_back.open_counterpart(ctx) as other:
+        databases = [tx] if other is None else [tx, other]
+        later = [each for one in databases for each in _list_later_names(one, name) if ctx.reach.includes(each)]
+        if not later or not ctx.reach.includes(name):
+            return name
+        homes = {home for one in databases for home in _list_homes(one, origin_id, name)}
+        existing = [each for each in (name, *later) if any(projects.find_number(one, each) for one in databases)]
+    return next((each for each in (*later, name) if each in homes), existing[0] if existing else name)
+
+
+def list_names(tx: Tx, ctx: Context, project: str) -> list[str]:
+    """Return a project's present and former names. A database in which it had no facts left has kept a former one."""
+    names = {project: None}
+    with holding_back.open_counterpart(ctx) as other:
+        for one in [tx] if other is None else [tx, other]:
+            renames: list[Any] = one.execute(_RENAMES).fetchall()
+            for old, new in reversed(renames):
+                if new in names:
+                    names[old] = None
+    return list(filter(ctx.reach.includes, names))
+
+
+def _list_later_names(tx: Tx, name: str) -> list[str]:
+    """Return the present names of the projects that once had this name, latest first."""
+    names: list[str] = []
+    renames: Any = tx.execute(_RENAMES)
+    for old, new in renames:
+        names = [new if each == old else each for each in names]
+        if old == name:
+            names.insert(0, new)
+    return names
+
+
+def _list_homes(tx: Tx, origin_id: str, name: str) -> list[str]:
+    """Return the projects that have an exported fact, or the copy that was imported into the project `name`."""
+    endings = restored_facts.derive_endings(origin_id, name)
+    return [str(home) for ending in endings for (home,) in tx.execute(_HOMES, (origin_id, ending[::-1]))]

@@ -5,20 +5,21 @@ import os
 import time
 import zlib
 from collections.abc import Iterator
+from contextlib import ExitStack, closing
 from datetime import UTC, datetime
+from functools import cached_property
 from itertools import islice
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import ids, times
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, connect_reader, query_value
 from cortex.documents.entries import rule
-from cortex.documents.formats import conflict_copies
+from cortex.documents.formats import conflict_markers
 from cortex.documents.notes import MemoryFolder, folders, splitting
-from cortex.documents.notes.forgotten import ForgottenNotes
 from cortex.documents.notes.splitting import MemoryNote
 from cortex.errors import CortexError
 from cortex.ledger.mark_entries import RESTATED
@@ -28,6 +29,9 @@ from cortex.sessions.kept import captured
 from cortex.sessions.kept.captured import ORIGIN_KEY
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
+
+if TYPE_CHECKING:
+    from cortex.memory.erasure.forgotten_lines import ForgottenLines
 
 # The place of a note whose file may have been renamed and edited since the last hook.
 _RENAMED = "renamed"
@@ -116,7 +120,7 @@ class _NoteMatcher:
 
     def match_folder(self, folder: MemoryFolder, deadline: float) -> None:
         entries = {entry.note.id: entry for entry in self._read_entries(folder, deadline)}
-        unread = [path for path, reason in self.changes.unread.items() if reason != conflict_copies.REASON]
+        unread = [path for path, reason in self.changes.unread.items() if reason != conflict_markers.REASON]
         vanished = {
             each.fact.id: each
             for note_id, each in self._by_note.items()
@@ -205,7 +209,7 @@ class _NoteMatcher:
 
     def _describe(self, stored: StoredNote) -> rule.Statement:
         """Read what a person did to a note's fact, across undone retractions."""
-        from cortex.documents.stored import entry_marks  # most hooks find no changed note
+        from cortex.documents.stored import file_parts  # most hooks find no changed note
         from cortex.memory.versions import histories
 
         tx = self._tx
@@ -220,7 +224,7 @@ class _NoteMatcher:
             decision = "dismissed"
         elif fact.content != last_read:
             decision = "corrected"
-        elif entry_marks.is_marked(tx, RESTATED, fact.id):
+        elif file_parts.is_marked(tx, RESTATED, fact.id):
             decision = "restated"
         return rule.Statement(last_read, fact.content, decision, has_lapsed=stored.origin.deleted)
 
@@ -347,3 +351,51 @@ def _name_file(path: Path) -> str:
 
 def _read_time(path: Path) -> str:
     return min(times.to_stored(datetime.fromtimestamp(path.stat().st_mtime, UTC)), times.now())
+
+
+# Holds forgotten lines back from notes. A hook uses it too, so it needs no open application.
+
+
+class ForgottenNotes(ExitStack):
+    """The forgotten lines of both databases, read on first use. `private` reads the private one, if there is one."""
+
+    def __init__(self, private: Tx | None, settings: Settings) -> None:
+        super().__init__()
+        self._private = private
+        self._settings = settings
+
+    def find_shared(self, new: RevisionContent) -> tuple[str, bool] | None:
+        """Return the private id of a note that was shared, and whether its text is still the same."""
+        return None if self._lines is None else self._lines.find_shared(new)
+
+    def remove_lines(self, new: RevisionContent) -> str | None:
+        """Return a note's text without its forgotten lines, or None if nothing remains."""
+        if self._lines is None:
+            return new.content
+        kept = self._lines.remove_from(self._databases[0], new)
+        return None if kept is None else kept.content
+
+    @cached_property
+    def _databases(self) -> list[Tx]:
+        settings = self._settings
+        opened = [] if self._private is None else [self._private]
+        if settings.url is None and settings.db.exists():
+            opened.append(
+                self.enter_context(closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)))
+            )
+        return [tx for tx in opened if tx.table_exists("main", "forgotten_part")]
+
+    @cached_property
+    def _lines(self) -> ForgottenLines | None:
+        if not any(query_value(tx, "SELECT 1 FROM forgotten_part") for tx in self._databases):
+            return None
+        # These are slow to import, and most memories have forgotten nothing.
+        from cortex.documents.stored import file_parts
+        from cortex.ledger.node_key import NodeKey
+        from cortex.memory.erasure import forgotten_lines
+
+        secret = file_parts.derive_secret(NodeKey(self._settings.node_key_path))
+        lines = forgotten_lines.ForgottenLines(secret or b"", times.now())
+        for tx in self._databases:
+            lines.read(tx, next((other for other in self._databases if other is not tx), None))
+        return lines

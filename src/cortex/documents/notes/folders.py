@@ -6,7 +6,7 @@ from pathlib import Path
 from msgspec import Struct
 
 from cortex.base.system import client_folders
-from cortex.documents.formats import conflict_copies
+from cortex.documents.formats import conflict_markers
 from cortex.documents.notes import MemoryFolder
 from cortex.documents.watchlist import check, sources
 from cortex.documents.watchlist.sources import FollowedSource, SourceState
@@ -103,8 +103,8 @@ def list_folder(folder: Path) -> MemoryListing:
                     return listing
                 if entry.is_symlink():
                     listing.unread[Path(entry.path)] = "it is a symbolic link"
-                elif conflict_copies.is_conflict_copy(entry.name):
-                    listing.unread[Path(entry.path)] = conflict_copies.REASON
+                elif conflict_markers.is_conflict_copy(entry.name):
+                    listing.unread[Path(entry.path)] = conflict_markers.REASON
                 elif entry.is_dir() and depth < MEMORY_DEPTH_MAX:
                     waiting.append((Path(entry.path), depth + 1))
                 elif entry.is_file() and entry.name.endswith(".md"):

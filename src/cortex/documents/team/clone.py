@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from cortex.documents import git_origins
-from cortex.documents.formats import conflict_copies
+from cortex.documents.formats import conflict_markers
 from cortex.documents.formats.items import sanitize_label
 from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.documents.team import files
@@ -140,8 +140,8 @@ def read_tree(git: Git, commit: str) -> TeamTree:
         if mode not in _REGULAR_FILES:
             tree.problems[label] = "symbolic links and submodules are not read"
             continue
-        if any(map(conflict_copies.is_conflict_copy, path.split("/"))):
-            tree.problems[label] = conflict_copies.REASON
+        if any(map(conflict_markers.is_conflict_copy, path.split("/"))):
+            tree.problems[label] = conflict_markers.REASON
             continue
         try:
             file, ignored = files.parse_file(label, _read_blob(git, blob, sizes.get(blob)))

@@ -8,7 +8,7 @@ from typing import Any, Literal
 from cortex.db.connect import Tx
 from cortex.documents.entries import rule
 from cortex.documents.entries.pairing import Pairing
-from cortex.documents.stored import entry_marks, team
+from cortex.documents.stored import file_parts, team
 from cortex.documents.team.files import TeamFile, compute_sums, describe_fact
 from cortex.documents.team.model import TeamFileState, read_state
 from cortex.ledger.mark_entries import RESTATED
@@ -151,7 +151,7 @@ def describe_statement(tx: Tx, linked: LinkedFact, now: str) -> rule.Statement:
         decision = "dismissed"
     elif text != last_read and not (state and state.trimmed == team.compute_sum(text)):
         decision = "corrected"
-    elif entry_marks.is_marked(tx, RESTATED, fact.id):
+    elif file_parts.is_marked(tx, RESTATED, fact.id):
         decision = "restated"
     return rule.Statement(last_read, text, decision, linked.has_lapsed)
 

@@ -13,7 +13,7 @@ from cortex.base.ids import shorten_id
 from cortex.base.sensitive import personal
 from cortex.base.system import files as disk
 from cortex.db.connect import connect
-from cortex.documents.formats import conflict_copies
+from cortex.documents.formats import conflict_markers
 from cortex.documents.stored.team import HISTORY_NOTE, TEAM_FOLDER, normalize_text
 from cortex.documents.team import files
 from cortex.documents.team.files import TEAM_FILE_BYTES_MAX, TEAM_FILES_MAX, TeamFile
@@ -187,7 +187,7 @@ def _read_working_files(root: Path) -> dict[str, TeamFile]:
     found = []
     for path in sorted((root / TEAM_FOLDER).rglob("*")):
         relative = path.relative_to(root).as_posix()
-        if any(map(conflict_copies.is_conflict_copy, relative.split("/"))):
+        if any(map(conflict_markers.is_conflict_copy, relative.split("/"))):
             continue
         if files.is_fact_path(relative) and path.is_file() and not path.is_symlink():
             with suppress(CortexError, OSError):  # `_place` never overwrites such a file

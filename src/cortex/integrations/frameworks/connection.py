@@ -6,8 +6,8 @@ so those coroutines run without an event loop.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Any, cast
 
 from msgspec import Struct, json, structs
@@ -15,7 +15,7 @@ from msgspec import Struct, json, structs
 from cortex.base import limits
 from cortex.base.batches import split_batches
 from cortex.client.api import Cortex, SyncCortex
-from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Unavailable, advise_extra
 from cortex.memory.model import Fact
 from cortex.ops.operation import Request
 from cortex.requests import ForgetFact, ForgetFacts, ListFacts, NewFact, RetractFact, RetractFacts, StoreFacts
@@ -156,3 +156,13 @@ def make_contention_error(name: str) -> Unavailable:
 
 def _measure_fact(fact: NewFact) -> int:
     return len(json.encode([fact.content, fact.meta, fact.tags]))
+
+
+@contextmanager
+def require_extra(extra: str) -> Iterator[None]:
+    """Add installation advice to a failed import. It stays an ImportError, so that programs can test for it."""
+    try:
+        yield
+    except ImportError as error:
+        message = f"this adapter needs the extra {extra!r} ({error}); {advise_extra(extra)}"
+        raise type(error)(message, name=error.name) from error

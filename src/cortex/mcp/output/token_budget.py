@@ -1,5 +1,6 @@
 """Truncation of a result to its token budget: first nested texts, then lists, then top-level texts."""
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -8,13 +9,25 @@ import msgspec
 from msgspec import Struct, structs
 
 from cortex.base import token_count
+from cortex.errors import CortexError
 from cortex.memory.facts.shortening import shorten_text
+from cortex.memory.ops.facts.read import FactView
+from cortex.memory.projects import projects
+from cortex.ops import refuse_secrets
+from cortex.settings import Settings
+from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
+from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
+from cortex.trust.votes import standing
 
 MCP_ABRIDGED_CHARS_MIN = 256
 
 _MARK = "…"
 # A token covers at most this many characters: four letters and the space after them.
 _CHARS_PER_TOKEN_MAX = 5
+
+# The commands that need the admin key.
+_COMMANDS = re.compile(r"`cortex (?:agent|admin|resolve|vote-ledger (?:init|policy|confirm-clock|accept))\b")
+_LOG = "[0-9a-f]{16}-[0-9a-f]{16}"
 
 
 @dataclass(frozen=True)
@@ -124,3 +137,41 @@ def _find_lists(response: Struct) -> list[str]:
 
 def _iter_fields(value: Struct) -> Iterator[tuple[str, Any]]:
     return ((name, getattr(value, name)) for name in value.__struct_fields__)
+
+
+# Redaction of advice that is meant for people only: using the admin key, allowing a secret, joining projects. A model
+# with a shell could run any command that a response names, and so could vouch for itself.
+
+
+def redact_response(result: Struct) -> Struct:
+    """Replace the commands for vouching in a response with a note that a person can do it."""
+    match result:
+        case CountedVote():
+            return _redact_vote(result)
+        case CountedVotes():
+            return structs.replace(result, votes=[_redact_vote(vote) for vote in result.votes])
+        case FactVotes() | FactView():
+            return structs.replace(result, votes=[_redact_vote(vote) for vote in result.votes])
+        case _:
+            return result
+
+
+def _redact_vote[V: (CountedVote, ShownVote)](vote: V) -> V:
+    if vote.why_zero is None:
+        return vote
+    return structs.replace(vote, why_zero=vote.why_zero.replace(standing.VOUCHING, "a person can vouch for it"))
+
+
+def redact_error(failure: CortexError, settings: Settings) -> CortexError:
+    key_path = re.escape(str(settings.home / "admin")) + rf"[/\\]{_LOG}\.key"
+    if settings.admin_key is not None:
+        key_path += f"|{re.escape(str(settings.admin_key))}"
+    # Related files, such as an older key, have the same prefix.
+    key = re.compile(rf"(?:{key_path})[.\w]*")
+    failure.message = key.sub("the file of the admin key", failure.message)
+    failure.hint = key.sub("the file of the admin key", failure.hint)
+    for words in (refuse_secrets.TO_ALLOW, projects.TO_JOIN):
+        failure.hint = failure.hint.replace(words, "")
+    if _COMMANDS.search(failure.hint):
+        failure.hint = "ask a person: this needs a command that models must not run"
+    return failure

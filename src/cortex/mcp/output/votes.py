@@ -11,14 +11,13 @@ from cortex.base.plurals import format_count
 from cortex.base.quoting import format_label, quote
 from cortex.memory.recall.fact_lines import format_age
 from cortex.trust.ops.agents.agents import AgentList, AgentSummary
-from cortex.trust.ops.verification import lines as report_lines
+from cortex.trust.ops.verification import run
 from cortex.trust.ops.verification.run import VotesReport
-from cortex.trust.ops.votes import last_resolution, lines
+from cortex.trust.ops.votes import lines, tally
 from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
 from cortex.trust.ops.votes.fact_votes import FactVotes, ShownVote
 from cortex.trust.ops.votes.history_and_proofs import VoteHistory, VoteLogEntry
-from cortex.trust.ops.votes.last_resolution import WORDS, AdminResolution
-from cortex.trust.ops.votes.tally import Tally
+from cortex.trust.ops.votes.tally import WORDS, AdminResolution, Tally
 
 
 def format_response(response: object, now: datetime) -> list[str]:
@@ -135,7 +134,7 @@ def _format_entry(entry: VoteLogEntry) -> str:
     on = "" if entry.revision is None else f" on r{entry.revision}"
     why = "" if entry.reason is None else f": {quote(entry.reason)}"
     if entry.kind != "vote":
-        resolution = last_resolution.describe_resolution(entry.truth)
+        resolution = tally.describe_resolution(entry.truth)
         return f"- entry {entry.entry}, {entry.at}: {resolution} by the admin key{on}{why}"
     who = f"{format_label(entry.agent or '')} {lines.describe_vote(entry.vote)}{on}"
     weighed = f", weight {entry.weight or 0:.3f}" if entry.vote else ""
@@ -147,7 +146,7 @@ def format_verification(report: VotesReport) -> list[str]:
     details = []
     if report.origin is not None:
         details += [
-            f"log {format_label(report.origin)}: {report_lines.describe_extent(report.size, report.checked_from)}",
+            f"log {format_label(report.origin)}: {run.describe_extent(report.size, report.checked_from)}",
             f"{format_count(report.checkpoints, 'checkpoint')}, checked against {report.checkpoint_key}",
             f"passes: {', '.join(report.passes)}",
         ]
@@ -156,9 +155,9 @@ def format_verification(report: VotesReport) -> list[str]:
             f"not compared: {format_count(report.texts_absent, 'text')} voted on at another node and not stored here"
         )
     details.append(f"remembered outside the database: {report.memory}")
-    details += report_lines.list_outside_notes(report, quote)
-    details += [*report_lines.list_clone_checks(report, quote), *report_lines.list_findings(report, quote)]
-    return [f"{_capitalize(report_lines.describe_votes_outcome(report, quote))}.", *(f"- {line}" for line in details)]
+    details += run.list_outside_notes(report, quote)
+    details += [*run.list_clone_checks(report, quote), *run.list_findings(report, quote)]
+    return [f"{_capitalize(run.describe_votes_outcome(report, quote))}.", *(f"- {line}" for line in details)]
 
 
 def _format_notes(notes: Iterable[str], indent: str = "") -> Iterator[str]:

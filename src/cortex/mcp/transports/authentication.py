@@ -25,7 +25,7 @@ from cortex.mcp.session import ClientSession, Identify, get_client_name
 from cortex.ops.context import Caller
 from cortex.ops.permissions import Permissions
 from cortex.server.authentication import Authenticator
-from cortex.server.headers import AGENT, FOLDER, PROJECT, check_protocol, decode_headers, is_local
+from cortex.server.request_info import AGENT, FOLDER, PROJECT, check_protocol, decode_headers, is_local
 from cortex.settings import SETTINGS, Settings
 from cortex.settings.project_detection import check_name
 from cortex.settings.value_types import RawSetting

@@ -11,15 +11,27 @@ from mcp.server.streamable_http_manager import StreamableHTTPSessionManager
 from mcp.types.version import HANDSHAKE_PROTOCOL_VERSIONS
 from starlette.types import Receive, Scope, Send
 
+from cortex.app import App
 from cortex.base import limits
 from cortex.base.system import server_state
 from cortex.errors import CortexError, Invalid
 from cortex.mcp import jsonrpc
+from cortex.mcp.calling import Calling, to_protocol_error
 from cortex.mcp.reading_tools import READING_TOOLS
+from cortex.mcp.server import build
+from cortex.mcp.session import ClientSession
 from cortex.mcp.transports import http_body
-from cortex.mcp.transports.authentication import INCOMING, IncomingMessage, McpAuthenticator, OpenConnections
+from cortex.mcp.transports.authentication import (
+    INCOMING,
+    ApiKeyAuthenticator,
+    IncomingMessage,
+    McpAuthenticator,
+    OpenConnections,
+    get_incoming,
+)
 from cortex.mcp.transports.http_sessions import SESSION, VERSION, HttpSessions
 from cortex.mcp.transports.websocket_sse import SseTransport, WebSocketTransport
+from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import BodyBudget, replay_first
 from cortex.server.request_info import request_info
 
@@ -146,3 +158,15 @@ async def _send_refusal(scope: Scope, receive: Receive, send: Send, error: Corte
         await send({"type": "websocket.close", "code": 1008, "reason": error.kind})
     else:
         await http_body.refuse(send, error)
+
+
+def build_http_app(app: App, authenticator: Authenticator) -> McpHttpApp:
+    small = app.context.settings.edge_mode == "on"
+    return McpHttpApp(build(_get_session), ApiKeyAuthenticator(app, authenticator), small=small)
+
+
+def _get_session(calling: Calling) -> ClientSession:
+    try:
+        return get_incoming(calling).session
+    except CortexError as error:  # the headers name an agent or a project that the API key does not allow
+        raise to_protocol_error(error) from None

@@ -22,8 +22,14 @@ from cortex.mcp import initialize
 from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import IncomingMessage
 from cortex.mcp.transports.direct_calls import ToolCall
-from cortex.mcp.transports.http_sessions import SESSION, HttpSession, HttpSessions, Sent, make_no_session_error
-from cortex.mcp.transports.session_streams import CallStream
+from cortex.mcp.transports.http_sessions import (
+    SESSION,
+    CallStream,
+    HttpSession,
+    HttpSessions,
+    Sent,
+    make_no_session_error,
+)
 from cortex.mcp.transports.websocket_sse import MCP_FINISH_SECONDS
 
 CLIENT_NAME_CHARS_MAX = 100

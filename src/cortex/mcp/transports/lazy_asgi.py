@@ -33,7 +33,7 @@ class Mcp:
 
     async def _load(self) -> McpHttpApp:
         # Import in a thread, so that other requests are served meanwhile.
-        await asyncio.to_thread(lambda: importlib.import_module("cortex.mcp.transports.build"))
-        from cortex.mcp.transports.build import build_http_app
+        await asyncio.to_thread(lambda: importlib.import_module("cortex.mcp.transports.http"))
+        from cortex.mcp.transports.http import build_http_app
 
         return build_http_app(self._app, self._authenticator)

@@ -23,7 +23,7 @@ from mcp.types import (
 )
 
 from cortex.mcp import jsonrpc
-from cortex.mcp.batches import BATCH_VERSION, MessageBatch, SendAnswers
+from cortex.mcp.jsonrpc import BATCH_VERSION, MessageBatch, SendAnswers
 from cortex.mcp.transports.direct_calls import MCP_PENDING_MAX
 
 Deliver = Callable[[SessionMessage], Awaitable[None]]

@@ -25,8 +25,8 @@ from cortex.mcp.client_folder import find_client_folder
 from cortex.mcp.connection import CONNECTION_HEADER, format_header, identify_stdio
 from cortex.mcp.reading_tools import READING_TOOLS
 from cortex.mcp.transports.descriptors import LineSource, write_all
-from cortex.server.headers import AGENT, FOLDER, PROJECT
 from cortex.server.node_file import NodeAddress
+from cortex.server.request_info import AGENT, FOLDER, PROJECT
 from cortex.settings import Settings
 
 # How long to wait for a server. The first MCP client has to wait while the server loads the SDK.

@@ -10,7 +10,7 @@ import anyio
 from mcp.shared.message import SessionMessage
 from mcp.types import JSONRPCError, JSONRPCResponse, RequestId
 
-from cortex.mcp import batches, jsonrpc
+from cortex.mcp import jsonrpc
 from cortex.mcp.server import build
 from cortex.mcp.session import ClientSession
 from cortex.mcp.transports.sdk_stream import Channel
@@ -35,8 +35,8 @@ class SdkSession:
     async def feed(self, line: bytes) -> None:
         with suppress(anyio.ClosedResourceError, anyio.BrokenResourceError):  # the session is ending
             try:
-                sent = batches.read_message_or_batch(line)
-                if isinstance(sent, batches.MessageBatch):
+                sent = jsonrpc.read_message_or_batch(line)
+                if isinstance(sent, jsonrpc.MessageBatch):
                     await self.channel.feed_batch(sent, self._send)
                 else:
                     await self.channel.feed(sent)

@@ -14,8 +14,8 @@ from starlette.types import Receive, Scope, Send
 
 from cortex.base import limits
 from cortex.errors import CortexError, Invalid, NotFound
-from cortex.mcp import batches, jsonrpc
-from cortex.mcp.batches import MessageBatch
+from cortex.mcp import jsonrpc
+from cortex.mcp.jsonrpc import MessageBatch
 from cortex.mcp.transports import http_body
 from cortex.mcp.transports.authentication import IncomingMessage, McpAuthenticator, OpenConnections
 from cortex.mcp.transports.http_body import EventStream, Outbox
@@ -110,9 +110,9 @@ class WebSocketTransport:
                 return _TOO_LONG
             message: JSONRPCMessage | MessageBatch | None = None
             try:
-                message = batches.read_message_or_batch(data)
+                message = jsonrpc.read_message_or_batch(data)
                 admit()
-                batches.apply_rate_limit(message, admit)
+                jsonrpc.apply_rate_limit(message, admit)
                 await conversation.submit(message, conversation.incoming)
             except jsonrpc.NotAMessage as error:
                 await send({"type": "websocket.send", "text": jsonrpc.encode(error.answer).decode()})
@@ -120,7 +120,7 @@ class WebSocketTransport:
                 if error.kind == "unauthenticated":
                     return _REFUSED
                 # After an error such as a rate limit, only this message is rejected and the connection stays open.
-                refusal = batches.refuse_all(error, message)
+                refusal = jsonrpc.refuse_all(error, message)
                 await send({"type": "websocket.send", "text": jsonrpc.encode(refusal).decode()})
             except anyio.ClosedResourceError, anyio.BrokenResourceError:
                 return _GOING
@@ -179,8 +179,8 @@ class SseTransport:
             raise NotFound(f"unknown stream {name[:64]!r}", "open a new stream")
         try:
             with BodyBudget() as body:
-                message = batches.read_message_or_batch(await http_body.read(receive, body))
-                batches.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
+                message = jsonrpc.read_message_or_batch(await http_body.read(receive, body))
+                jsonrpc.apply_rate_limit(message, partial(self._authenticator.reauthenticate, incoming))
                 await conversation.submit(message, incoming)
         except anyio.ClosedResourceError, anyio.BrokenResourceError:
             raise NotFound(f"the stream {name[:64]!r} has ended", "open a new stream") from None

@@ -9,7 +9,8 @@ import msgspec
 from msgspec import Meta, structs
 
 from cortex.base import limits
-from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, is_within, make_unchecked_anchor
+from cortex.base.anchors import ANCHORS_MAX, Anchor, AnchorRecord, AnchorState, is_within, make_unchecked_anchor
+from cortex.base.quoting import flatten
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
 from cortex.memory.gate.filters import Filters
@@ -27,6 +28,16 @@ _ABSOLUTE = re.compile(r"(?:~|[A-Za-z]:)?/")
 # The condition of the partial index `revision_anchored`.
 _IS_ANCHORED = f"""instr(meta, '"{META_KEY}"')"""
 _Records = Annotated[list[AnchorRecord], Meta(max_length=ANCHORS_MAX)]
+
+_WORST_FIRST: tuple[AnchorState, ...] = ("gone", "stale", "unchecked", "moved", "fresh")
+
+MENTIONS_MAX = 12
+_SEARCHED_CHARS_MAX = 4_000
+
+_NAME = re.compile(r"(?<![\w./:@-])(`?)(\w++(?:(?:::|[./:-])\w++)*+)(\((?!s\))|`)?")
+_CODE_SPELLING = re.compile(r"_|[a-z][A-Z]|\w\w(?:\.|::)[^\W\d]\w|\.\w+:[^\W\d]")
+_PATH_SPELLING = re.compile(r"\w/|/\w|\w\.[^\W\d]\w|\w\w\.[^\W\d]|^\.[^\W\d]")
+_LINE_SUFFIX = re.compile(r"(?::|#L)\d[\dL:-]*$")
 
 
 def read_records(meta: Mapping[str, Any] | None) -> list[AnchorRecord]:
@@ -147,3 +158,43 @@ def _scan_rows(tx: Tx, filters: Filters, words: Sequence[str]) -> Iterable[int]:
         yield from (row_id for (row_id,) in tx.execute(scan, words))
     for number in numbers or ():
         yield from (row_id for (row_id,) in tx.execute(f"{scan} AND project_id = ?", (*words, number)))
+
+
+# Text formatting of anchors. People and models get the same output.
+
+
+def summarize_anchors(anchors: Sequence[Anchor], *, terse: bool = False) -> str:
+    if not anchors:
+        return ""
+    worst = min(anchors, key=lambda anchor: _WORST_FIRST.index(anchor.state))
+    return worst.state if terse else worst.describe() + (f" +{len(anchors) - 1}" if len(anchors) > 1 else "")
+
+
+def format_anchors(anchors: Sequence[Anchor]) -> Iterator[str]:
+    for anchor in anchors:
+        details = [anchor.line and f"line {anchor.line}", anchor.tree and f"tree {anchor.tree}", anchor.reason]
+        summary = flatten("; ".join(str(detail) for detail in details if detail))
+        yield f"  anchor: {anchor.describe()}" + (f" ({summary})" if summary else "")
+        for line in (anchor.diff or "").expandtabs(4).splitlines():
+            yield "    | " + "".join(char if char.isprintable() else " " for char in line)
+
+
+# Detection of words that look like code identifiers. Plain words are ignored, even if they name a symbol.
+
+
+def find_paths(text: str) -> list[str]:
+    """Find words such as cart.py, src/shop, shop/, cart.py:total and Cart.total. Line numbers are removed."""
+    words = text[:_SEARCHED_CHARS_MAX].replace("\\", "/").split()
+    paths = (word.lstrip("`'\"(@").rstrip("`'\"().,;:?!") for word in words if "." in word or "/" in word)
+    spelled = (_LINE_SUFFIX.sub("", path) for path in paths if _PATH_SPELLING.search(path) and "://" not in path)
+    return list(dict.fromkeys(spelled))[:MENTIONS_MAX]
+
+
+def find_mentions(text: str) -> list[str]:
+    """Find names such as `charge` in backticks, charge(), add_tax, addTax, Cart.total, cart.py and cart.py:total."""
+    names = (
+        name
+        for opening, name, closing in _NAME.findall(text[:_SEARCHED_CHARS_MAX])
+        if closing == "(" or (opening and closing) or _CODE_SPELLING.search(name)
+    )
+    return list(dict.fromkeys(names))[:MENTIONS_MAX]

@@ -7,19 +7,20 @@ processes may therefore overlap.
 
 import json
 import random
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import closing
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
+from msgspec import Struct
 
 from cortex.base import limits
 from cortex.base.sensitive import private_tags
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.db.database import Database
-from cortex.errors import Conflict
-from cortex.memory.background.embed_batch import EmbedTask, TextSpan, Vectored
+from cortex.errors import Conflict, CortexError
+from cortex.memory.background.embedder_handle import EmbedderHandle
 from cortex.memory.changes import derived_data
 from cortex.memory.changes.derived_data import EMBED_PASSAGES, EXTRACT
 from cortex.memory.facts import change_versions
@@ -32,6 +33,9 @@ from cortex.memory.updates import tables as updates
 from cortex.memory.updates import weights
 from cortex.sessions.kept import kept_sessions, session_turns
 from cortex.sessions.kept.turns import IS_NO_TURN
+
+if TYPE_CHECKING:
+    from cortex.memory.embed.embedder import Vectors
 
 PENDING_LOOKED = 1_000
 EXTRACT_BATCH_BYTES = 64 << 10
@@ -328,3 +332,69 @@ def delete_other_vectors(tx: Tx, name: str, dimension: int | None) -> None:
     ).fetchall()
     for (number,) in others:
         vector_store.forget_embedder(tx, number)
+
+
+class TextSpan(Struct, frozen=True):
+    """A text to embed, and the range of characters in the fact's content that it represents."""
+
+    text: str
+    start: int
+    end: int
+
+
+class EmbedTask(Struct, frozen=True):
+    """A pending embedding of a revision's passages. It has the `rev`, because SQLite reuses the ids of deleted rows."""
+
+    revision_id: int
+    parts: tuple[TextSpan, ...]
+    rev: str
+
+
+# A task with its vectors in the stored form: start, end, scale, codes.
+Vectored = tuple[EmbedTask, list[Any]]
+
+
+class EmbedResult(Struct, frozen=True):
+    """The outcome of a batch: the embedded tasks, and the tasks whose texts the embedder rejected."""
+
+    done: list[Vectored]
+    refused: list[tuple[EmbedTask, CortexError]]
+
+
+def embed_tasks(units: Sequence[EmbedTask], embedder: EmbedderHandle, stopped: Callable[[], bool]) -> EmbedResult:
+    """Embed the tasks, shortest first. Return early with fewer results once `stopped` returns True.
+
+    Raises the embedder's error if the embedder is down and no task has an outcome.
+    """
+    units = sorted(units, key=lambda unit: len(unit.parts))
+    vectors: dict[str, Vectors] = {}
+    refusals: dict[str, CortexError] = {}
+    failure = None
+    try:
+        for text, outcome in embedder.embed_documents([part.text for unit in units for part in unit.parts], stopped):
+            if isinstance(outcome, CortexError):
+                refusals[text] = outcome
+            else:
+                vectors[text] = outcome
+    except CortexError as error:
+        failure = error
+    stored = _quantise(vectors)
+    result = EmbedResult([], [])
+    for unit in units:
+        if all(part.text in stored for part in unit.parts):
+            result.done.append((unit, [(part.start, part.end, *stored[part.text]) for part in unit.parts]))
+        elif errors := [refusals[part.text] for part in unit.parts if part.text in refusals]:
+            result.refused.append((unit, errors[0]))
+    if failure is not None and not (result.done or result.refused):
+        raise failure
+    return result
+
+
+def _quantise(vectors: dict[str, Vectors]) -> dict[str, tuple[float, bytes]]:
+    if not vectors:
+        return {}
+    import numpy as np  # slow to import
+
+    from cortex.memory.index.vector_segments import quantise
+
+    return dict(zip(vectors, quantise(np.stack(list(vectors.values()))), strict=True))

@@ -17,8 +17,7 @@ from cortex.memory.embed import choose
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.memory.embed.batches import BatchEmbedder
-    from cortex.memory.embed.embedder import Embedder, Vectors
+    from cortex.memory.embed.embedder import BatchEmbedder, Embedder, Vectors
 
 QUERY_VECTORS_MAX = 512
 QUERY_REMEMBERED_CHARS_MAX = 2_000
@@ -105,7 +104,7 @@ class EmbedderHandle:
 
     @cached_property
     def _batches(self) -> BatchEmbedder[Vectors]:
-        from cortex.memory.embed.batches import BatchEmbedder  # most commands embed no documents
+        from cortex.memory.embed.embedder import BatchEmbedder  # most commands embed no documents
 
         return BatchEmbedder(self._call_embedder, self.prefixes.document)
 

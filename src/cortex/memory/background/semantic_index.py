@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 from cortex.base import limits
 from cortex.base.plurals import format_count
 from cortex.base.progress import Progress, ignore_progress
-from cortex.db.connect import Tx
+from cortex.base.system import files
+from cortex.base.system.file_lock import try_optional_lock
+from cortex.db.connect import Tx, query_integer
 from cortex.db.database import Database
 from cortex.errors import CortexError, Unavailable
-from cortex.memory.background import backlog, embed_batch, one_time_notices
+from cortex.memory.background import backlog
 from cortex.memory.background.bounded_call import call_with_timeout
-from cortex.memory.background.embed_lock import EmbedLock
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.memory.background.hnsw_build import HnswBuilder
 from cortex.memory.background.link_schedule import LINK_BEFORE_READ_SECONDS, LINK_SHARE, LinkThread, run_before_close
 from cortex.memory.background.linker import Linker
 from cortex.memory.background.worker import Worker, has_few_cores
@@ -58,6 +58,14 @@ RECOUNT_ONE_IN = 8
 RECOUNT_SECONDS = 1
 # Background work yields to many cached searches, but a client that only polls must not hold it up.
 CACHE_HITS_PER_REQUEST = 10
+
+EMBED_LOCK_WAIT_SECONDS = 30
+
+_FILE = "notices.txt"
+_BYTES_MAX = 4 << 10
+
+# The pause after a build. Forgetting a fact deletes the graphs, so without a pause rebuilds could be constant.
+SIDECAR_PAUSE_SECONDS = 600
 
 
 class SemanticIndex:
@@ -198,7 +206,7 @@ class SemanticIndex:
         if not self._has_embedded:
             # The embedder works. Reset the notices, so that they are shown again if it goes missing.
             self._has_embedded = True
-            await asyncio.to_thread(one_time_notices.forget, self._home)
+            await asyncio.to_thread(_forget_notice, self._home)
         index = self._open_index()
         model = model_files.find_embedder(self.embedder.name)
         cosine_min = model.alike_from if alike and model else -math.inf
@@ -243,7 +251,7 @@ class SemanticIndex:
         if note in self._shown_notices:
             return []
         self._shown_notices.add(note)
-        return [note] if await asyncio.to_thread(one_time_notices.claim_notice, self._home, note) else []
+        return [note] if await asyncio.to_thread(_claim_notice, self._home, note) else []
 
     def find_foreign_embedder(self, tx: Tx) -> str | None:
         name = self.embedder.name
@@ -317,7 +325,7 @@ class SemanticIndex:
         if self.embedder.name is None or not self._database.writable or self.hindered():
             return
 
-        def choose_tasks(tx: Tx) -> list[embed_batch.EmbedTask]:
+        def choose_tasks(tx: Tx) -> list[backlog.EmbedTask]:
             if self.find_foreign_embedder(tx) is not None:
                 return []
             pending = [row_id for row_id in list_pending(tx) if row_id not in self._refused]
@@ -331,7 +339,7 @@ class SemanticIndex:
             # A search does not wait for its turn. It takes the lock to keep other processes from the same texts.
             with self._pause_worker(), self._embed_lock.take_turn():
                 while units and (seconds := until - time.monotonic()) > 0:
-                    embed = partial(embed_batch.embed_tasks, units, self.embedder, lambda: time.monotonic() > until)
+                    embed = partial(backlog.embed_tasks, units, self.embedder, lambda: time.monotonic() > until)
                     await self._store_round(None, await call_with_timeout(embed, seconds + EMBED_GRACE_SECONDS))
                     units = await self._database.read(choose_tasks) if len(units) == limits.EMBED_BATCH else []
         except CortexError as error:
@@ -451,19 +459,19 @@ class SemanticIndex:
         heavy = stopped is None and model_files.find_embedder(name) is not None and has_few_cores()
         limit = WORKER_SMALL_ROUND if small or heavy else size
 
-        def read(tx: Tx) -> tuple[backlog.ExtractedBatch, list[embed_batch.EmbedTask], bool]:
+        def read(tx: Tx) -> tuple[backlog.ExtractedBatch, list[backlog.EmbedTask], bool]:
             extracted = backlog.extract_batch(tx, WORKER_SMALL_ROUND if small else limits.EXTRACT_BATCH)
             units = self._choose_tasks(tx, bytes_max, limit) if name else []
             return extracted, units, bool(units) and backlog.count_tasks_up_to(tx, len(units) + 1) > len(units)
 
         extracted, units, has_more_tasks = await self._database.read(read)
-        result = embed_batch.EmbedResult([], [])
+        result = backlog.EmbedResult([], [])
         try:
             if units and stopped is None:
                 # blocking is fine on the indexing thread
-                result = embed_batch.embed_tasks(units, self.embedder, lambda: self._worker.stopped)
+                result = backlog.embed_tasks(units, self.embedder, lambda: self._worker.stopped)
             elif units and stopped is not None:
-                result = await call_with_timeout(lambda: embed_batch.embed_tasks(units, self.embedder, stopped))
+                result = await call_with_timeout(lambda: backlog.embed_tasks(units, self.embedder, stopped))
         finally:
             await self._store_round(extracted, result)  # the entities do not depend on the embedder
         if units and (stopped or has_more_tasks or len(result.done) < len(units)):
@@ -475,7 +483,7 @@ class SemanticIndex:
             self._graph_builder.begin()
         return extracted.has_more
 
-    async def _store_round(self, extracted: backlog.ExtractedBatch | None, result: embed_batch.EmbedResult) -> None:
+    async def _store_round(self, extracted: backlog.ExtractedBatch | None, result: backlog.EmbedResult) -> None:
         def write(tx: Tx) -> None:
             if extracted:
                 extracted.store(tx)
@@ -488,7 +496,7 @@ class SemanticIndex:
             await self._database.write(write)
         self.linker.bulk_facts += len(result.done)
 
-    def _note_refused(self, result: embed_batch.EmbedResult) -> None:
+    def _note_refused(self, result: backlog.EmbedResult) -> None:
         if not self._refused:
             self.trouble = None
         for unit, error in result.refused:
@@ -497,7 +505,7 @@ class SemanticIndex:
         while len(self._refused) > REFUSED_MAX:
             self._refused.popitem(last=False)
 
-    def _choose_tasks(self, tx: Tx, bytes_max: int | None, limit: int) -> list[embed_batch.EmbedTask]:
+    def _choose_tasks(self, tx: Tx, bytes_max: int | None, limit: int) -> list[backlog.EmbedTask]:
         """Return the next tasks to embed, or none if the stored vectors come from another embedder."""
         other = self.find_foreign_embedder(tx)
         if other is not None:
@@ -524,3 +532,126 @@ class SemanticIndex:
 
     def record_error(self, error: Exception) -> None:
         self.trouble = str(error) if isinstance(error, CortexError) else f"indexing stopped: {error!r}"
+
+
+# A file lock with which the processes on one database take turns at embedding. It only saves work: rounds may safely
+# overlap. No process depends on it for long, since its holder may be stuck.
+
+
+class EmbedLock:
+    """The lock of one database."""
+
+    def __init__(self, database: Path) -> None:
+        self._path = f"{database}.embed-lock"
+        self._refused_since: float | None = None
+
+    @contextmanager
+    def take_turn(self) -> Iterator[bool]:
+        """Hold the lock if it is free. Yield False if the caller should leave the work to its holder for now."""
+        with try_optional_lock(self._path) as is_free:
+            now = time.monotonic()
+            since = self._refused_since or now
+            self._refused_since = None if is_free else since
+            yield is_free or now - since >= EMBED_LOCK_WAIT_SECONDS
+
+
+# Notices about missing components. Each is shown once rather than with every response.
+
+
+def _claim_notice(home: Path, notice: str) -> bool:
+    """Record a notice as shown. Return True if no process with this home folder has shown it before.
+
+    If the record cannot be written, the notice is shown again next time.
+    """
+    path = home / _FILE
+    try:
+        known = path.read_text(encoding="utf-8").splitlines() if path.stat().st_size <= _BYTES_MAX else []
+    except OSError, UnicodeDecodeError:
+        known = []
+    line = " ".join(notice.split())
+    if line in known:
+        return False
+    try:
+        home.mkdir(mode=0o700, parents=True, exist_ok=True)
+        files.replace_atomically(path, "".join(f"{one}\n" for one in [*known, line]).encode())
+    except OSError:
+        pass
+    return True
+
+
+def _forget_notice(home: Path) -> None:
+    try:
+        (home / _FILE).unlink(missing_ok=True)
+    except OSError:
+        pass  # the only effect is that a notice is not repeated
+
+
+# A thread that builds HNSW graphs for large databases and saves them in sidecar files. A build takes minutes.
+
+
+class HnswBuilder:
+    """The graph builder of one database. It needs at least `vectors_min` vectors. A value of 0 disables it."""
+
+    def __init__(
+        self,
+        database: Database,
+        index: Callable[[], VectorIndex],
+        vectors_min: int,
+        on_error: Callable[[Exception], None],
+    ) -> None:
+        self._database = database
+        self._index = index
+        self._vectors_min = vectors_min
+        self._worker = Worker(self._run_round, on_error, lambda: False)
+        self._is_building = False
+        self._paused_until = 0.0
+
+    def begin(self) -> None:
+        if self._vectors_min and time.monotonic() >= self._paused_until:
+            self._worker.wake()
+
+    async def run(self, stopped: Callable[[], bool], progress: Progress = ignore_progress) -> int:
+        """Build any graphs that are due, and return how many were built. This runs in the caller's task.
+
+        Raises Unavailable if a graph cannot be written.
+        """
+        if self._is_building or not await self._may_need_graphs():
+            return 0
+        self._is_building = True
+        try:
+            built = [await self._build_graph(kind, stopped, progress) for kind in hnsw.KINDS]
+        finally:
+            self._is_building = False
+        return sum(built)
+
+    def close(self) -> None:
+        self._worker.stop()
+
+    async def _run_round(self) -> bool:
+        if await self.run(lambda: self._worker.stopped):
+            self._paused_until = time.monotonic() + SIDECAR_PAUSE_SECONDS
+        return False
+
+    async def _may_need_graphs(self) -> bool:
+        """Check cheaply whether the database ever had enough vectors for a graph, and whether one can be built."""
+        if not self._vectors_min or not self._database.writable or not hnsw.is_installed():
+            return False
+        return await self._database.read(_read_max_vector_id) >= self._vectors_min
+
+    async def _build_graph(self, kind: int, stopped: Callable[[], bool], progress: Progress) -> bool:
+        index = self._index()
+        source = await self._database.read(lambda tx: index.prepare_graph_input(tx, kind))
+        if source is None:
+            return False
+        build = await asyncio.to_thread(hnsw.GraphBuild, self._database.path, source)
+        try:
+            while not stopped() and await asyncio.to_thread(build.step):
+                progress(build.done, len(source.ids), "linking vectors")
+            complete = await asyncio.to_thread(build.save)
+            return complete and await self._database.write(build.publish)
+        finally:
+            build.end()
+
+
+def _read_max_vector_id(tx: Tx) -> int:
+    return query_integer(tx, "SELECT coalesce(max(id), 0) FROM vector")

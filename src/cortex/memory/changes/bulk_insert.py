@@ -6,8 +6,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx, query_integer
+from cortex.db.connect import Tx, insert_rows, query_integer
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import compute_fact_digest
 from cortex.memory.changes import derived_data, facts

@@ -19,7 +19,7 @@ from cortex.ledger.chain import LogAppender
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.ledger.mark_entries import PIN
 from cortex.memory.changes import bulk_insert, facts
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.model import Fact, RevisionContent
 
 _ENDING_DIGITS = 12
@@ -85,10 +85,10 @@ def store_all(tx: Tx, log: LogAppender, all_new: Sequence[RevisionContent]) -> i
 
 def _pass_pins(tx: Tx, log: LogAppender, stored: list[RevisionContent]) -> None:
     keyed = [new for new in stored if new.key is not None]
-    if not (keyed and marks.is_in_use(tx, PIN) and pins.list_pinned_rows(tx)):
+    if not (keyed and marks.is_in_use(tx, PIN) and marks.list_pinned_rows(tx)):
         return
     for new in keyed:
-        pins.pass_pin_by_key(tx, log, new.id, new.project)
+        marks.pass_pin_by_key(tx, log, new.id, new.project)
 
 
 def is_known(tx: Tx, new: RevisionContent, now: str, actor: str) -> bool:
@@ -129,7 +129,7 @@ def _restore(tx: Tx, log: LogAppender, new: RestoredFact) -> bool:
     if new.retracted:
         facts.retract(tx, log, plan.fact_id, None)
     elif new.pinned:
-        pins.add_pin(tx, log, plan.fact_id, new.project)
+        marks.add_pin(tx, log, plan.fact_id, new.project)
     _join_neighbours(tx, log, new, plan.fact_id)
     return True
 

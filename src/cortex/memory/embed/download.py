@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import signal
+import stat
 import subprocess
 import sys
 import tempfile
@@ -25,10 +26,9 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system import files
 from cortex.base.system.child_process import start_process
 from cortex.base.system.python_command import build_python_command
-from cortex.errors import Corrupt, CortexError, Unavailable
-from cortex.memory.embed import model_files, model_install
-from cortex.memory.embed.model_files import LocalModel
-from cortex.memory.embed.model_install import DownloadedModel
+from cortex.errors import Corrupt, CortexError, Internal, Invalid, NotFound, Unavailable
+from cortex.memory.embed import model_files
+from cortex.memory.embed.model_files import LocalModel, PinnedFile
 
 # For a large model, the limit is raised to twice the size of its published weights.
 MODEL_DOWNLOAD_BYTES_MAX = 256 << 20
@@ -125,10 +125,10 @@ def pull(
     try:
         with _create_work_folder(target.parent) as work:
             if given is not None:
-                downloaded, origin = model_install.from_path(given, model), str(given)
+                downloaded, origin = _from_path(given, model), str(given)
             else:
                 downloaded, origin = _fetch(source, model, work, limit, progress), source.name
-            model_install.install(downloaded, work, target, model)
+            _install_download(downloaded, work, target, model)
     except OSError as error:
         message = f"cannot write the model to {target} ({error.strerror or error})"
         raise Unavailable(message, "free some disk space, or set embedder.folder to another folder") from None
@@ -140,7 +140,7 @@ def _fetch(source: Source, model: LocalModel, work: Path, limit: PullDeadline, p
     folder.mkdir()
     try:
         _run(source, model, folder, limit, progress)
-        return model_install.from_folder(folder, model)
+        return _from_folder(folder, model)
     except CortexError as error:
         kind = Corrupt if isinstance(error, Corrupt) else Unavailable
         hint = f"or download the file another way and run `{model.pull_command} --from FILE` (docs/concepts/search.md)"
@@ -242,3 +242,81 @@ def _create_work_folder(folder: Path) -> Iterator[Path]:
         yield work
     finally:
         shutil.rmtree(work, ignore_errors=True)
+
+
+# Installation of a downloaded model. It is verified and converted, then each file is moved into place atomically.
+
+
+class DownloadedModel(Struct, frozen=True):
+    """Verified files to install from. The weights are either as published or already converted."""
+
+    weights: Path
+    tokenizer: Path
+    converted: bool
+
+
+def _from_path(path: Path, model: LocalModel) -> DownloadedModel:
+    """Verify a path from the user. It is a weights file next to `tokenizer.json`, or the folder with both."""
+    status = files.stat_or_none(path)
+    if status is None:
+        raise NotFound(f"{path} does not exist", _describe_accepted(model))
+    if stat.S_ISDIR(status.st_mode):
+        return _from_folder(path, model)
+    if not stat.S_ISREG(status.st_mode):
+        raise Invalid(f"{path} is not a file", _describe_accepted(model))
+    return _verify_files(path, path.with_name(model.tokenizer.name), model, converted=path.name == model.weights.name)
+
+
+def _from_folder(folder: Path, model: LocalModel) -> DownloadedModel:
+    for pinned in (model.weights, model.published):
+        if files.stat_or_none(folder / pinned.name) is not None:
+            return _verify_files(
+                folder / pinned.name, folder / model.tokenizer.name, model, converted=pinned is model.weights
+            )
+    raise Invalid(f"{folder} contains no model", _describe_accepted(model))
+
+
+def _install_download(downloaded: DownloadedModel, work: Path, target: Path, model: LocalModel) -> None:
+    """Move the model's files into `target` one by one. That is safe, since each file has only one valid content.
+
+    Raises OSError if `target` cannot be written.
+    """
+    from cortex.memory.embed.quantize import convert  # it loads NumPy
+
+    weights = work / model.weights.name
+    if downloaded.converted:
+        shutil.copyfile(downloaded.weights, weights)
+    elif (digest := convert(downloaded.weights, weights, model)) != model.weights.sha256:
+        raise Internal(
+            f"converting the model gave an unexpected hash on this machine ({digest})", "report this as a bug in Cortex"
+        )
+    shutil.copyfile(downloaded.tokenizer, work / model.tokenizer.name)
+    shutil.copyfile(model_files.locate_graph(model), work / model.graph.name)
+    model_files.check(work, model)
+    target.mkdir(parents=True, exist_ok=True)
+    for file in model.files:
+        _move_into_place(work / file.name, target / file.name, file, model.pull_hint)
+    files.sync_folder(target)
+
+
+def _move_into_place(source: Path, target: Path, pinned: PinnedFile, hint: str) -> None:
+    with source.open("rb+") as written:
+        os.fsync(written.fileno())
+    try:
+        source.replace(target)
+    except PermissionError:
+        # Windows cannot replace a file that another process has open. That is fine if its content is already right.
+        model_files.check_file(target, pinned, hint)
+
+
+def _describe_accepted(model: LocalModel) -> str:
+    weights = f"{model.published.name} of {model.name}"
+    return f"pass {weights} with {model.tokenizer.name} next to it, or their folder (docs/concepts/search.md)"
+
+
+def _verify_files(weights: Path, tokenizer: Path, model: LocalModel, *, converted: bool) -> DownloadedModel:
+    model_files.check_file(weights, model.weights if converted else model.published, _describe_accepted(model))
+    model_files.check_file(
+        tokenizer, model.tokenizer, f"put the matching tokenizer next to the weights; {_describe_accepted(model)}"
+    )
+    return DownloadedModel(weights, tokenizer, converted)

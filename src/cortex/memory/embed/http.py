@@ -9,9 +9,8 @@ import msgspec
 from msgspec import Struct
 
 from cortex.base import limits, outgoing, urls
-from cortex.base.providers.causes import Cause, ProviderLabel
 from cortex.base.providers.client import ProviderClient
-from cortex.base.providers.retries import RetryPolicy
+from cortex.base.providers.retries import Cause, ProviderLabel, RetryPolicy
 from cortex.errors import Invalid
 
 ENDPOINT_BYTES_MAX = 32 << 20

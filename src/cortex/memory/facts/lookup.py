@@ -15,8 +15,8 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.errors import Conflict, Invalid, NotFound
 from cortex.ledger.fact_fields import FACT_FIELDS
-from cortex.ledger.mark_entries import COPY_OUTDATED, is_of_kind_sql
-from cortex.memory.facts import fact_numbers, pins, repeats
+from cortex.ledger.mark_entries import COPY_OUTDATED, REPEATED, is_of_kind_sql
+from cortex.memory.facts import marks
 from cortex.memory.facts.application_data import MESSAGE_ID
 from cortex.memory.gate import labels
 from cortex.memory.gate.project_access import ProjectAccess
@@ -91,10 +91,29 @@ OUTDATED_MARK = (
     f"iif(p.name GLOB '{SUBSCRIBED}*', (SELECT max(m.digest) FROM transactions AS m"
     f" WHERE {is_of_kind_sql(COPY_OUTDATED)} AND m.project = p.name), NULL)"
 )
+
+
+# The time at which a fact was last stated. A repeat is a mark (`marks.py`). A revision would begin a new tally, and
+# could win against another machine's edit.
+MARKS_OF_FACT = f"FROM transactions WHERE subject = '{REPEATED}' || substr({{}}, 9)"
+# The last repeat of revision `r`, or NULL. The mark's value is in microseconds, and SQLite reads hexadecimal as JSON5.
+REPEATED_AT = (
+    "(SELECT min(ts, strftime('%FT%T', us / 1000000, 'unixepoch') || printf('.%06dZ', us % 1000000)) FROM"
+    f" (SELECT ts, ('0x' || hex(substr(digest, 25))) ->> '$' AS us {MARKS_OF_FACT.format('r.fact_id')}"
+    " AND ts < ifnull(r.retired_at, '~') ORDER BY ts DESC, digest DESC LIMIT 1))"
+)
+# The same as `Fact.stated_at`.
+STATED_AT = f"max(r.valid_from, ifnull({REPEATED_AT}, ''))"
 COLUMNS = (
     f"r.fact_id, p.name, {FIELD_COLUMNS}, r.recorded_at, r.retired_at, r.number, {AUTHOR} || {_REPORTER},"
-    f" {pins.IS_PINNED}, {repeats.REPEATED_AT}, {OUTDATED_MARK}, {_VOTES}"
+    f" {marks.IS_PINNED}, {REPEATED_AT}, {OUTDATED_MARK}, {_VOTES}"
 )
+
+_SUFFIX_DIGITS = 13
+# Computed numbers range from this value to 2**53. They exceed all CORTEX 4 numbers and are exact in JSON.
+_COMPUTED_FROM: int = 16**_SUFFIX_DIGITS
+# Eight digits without `#` are a short id, not a number.
+_NUMBER = re.compile(r"#[0-9]{1,16}|[1-9][0-9]{0,6}")
 
 
 def build_columns(chars: int) -> str:
@@ -233,10 +252,10 @@ def resolve(tx: Tx, name: str, reach: ProjectAccess, *, forgotten: bool = False,
     NotFound if none does. A fact that is `forgotten`, or hidden because it is `rewound`, matches only on request.
     """
     _refuse_message_id(tx, name, reach)
-    if fact_numbers.may_be_computed(name):
+    if _may_be_computed(name):
         with suppress(NotFound):  # the digits may also be part of an id
             name = resolve(tx, f"#{name}", reach, forgotten=True, rewound=rewound)
-    digits = to_hex(fact_numbers.expand_number(tx, name.strip(), reach))
+    digits = to_hex(_expand_number(tx, name.strip(), reach))
     if not _HEX.fullmatch(digits) or len(digits) < limits.ID_PREFIX_CHARS_MIN:
         raise Invalid(
             f"{name[:60]!r} is not an id",
@@ -333,3 +352,54 @@ def read_history(tx: Tx, fact_id: str) -> list[Fact]:
 
 def find_row_id(tx: Tx, fact: Fact) -> int:
     return query_integer(tx, "SELECT id FROM revision WHERE fact_id = ? AND number = ?", (fact.id, fact.revision))
+
+
+# Numeric fact ids, as used by CORTEX 4. A fact imported from CORTEX 4 has its number in `meta`, so the number survives
+# export and replication. Any other fact's number is computed from the last 52 bits of its id, so nothing is stored and
+# every node agrees.
+
+
+def get_fact_number(fact: Fact) -> int:
+    """Return a number that `_expand_number` resolves to this fact."""
+    earlier = (fact.meta or {}).get("cortex4")
+    if isinstance(earlier, dict) and type(earlier.get("id")) is int and 0 <= earlier["id"] < _COMPUTED_FROM:
+        return int(earlier["id"])
+    return _COMPUTED_FROM + int(to_hex(fact.id)[-_SUFFIX_DIGITS:], 16)
+
+
+def _may_be_computed(name: str) -> bool:
+    """Check whether a name without `#` is in the range of computed numbers."""
+    return len(name) == len(str(_COMPUTED_FROM)) and name.isdecimal() and int(name) // _COMPUTED_FROM == 1
+
+
+def _expand_number(tx: Tx, name: str, reach: ProjectAccess) -> str:
+    """Resolve a fact number to an id or id suffix. Any other name is returned unchanged.
+
+    If any fact has a CORTEX 4 number, an unknown number raises NotFound. It is never tried as a partial id, because
+    repeating `forget 1234` could then erase a second fact.
+    """
+    if not _NUMBER.fullmatch(name):
+        return name
+    number = int(name.removeprefix("#"))
+    if number // _COMPUTED_FROM == 1:
+        return f"{number - _COMPUTED_FROM:0{_SUFFIX_DIGITS}x}"
+    within, bindings = reach.to_sql("name")
+    numbered = """FROM revision AS r WHERE instr(r.meta, '"cortex4":')"""
+    if reach.limited:
+        numbered += f" AND r.project_id IN (SELECT id FROM project WHERE {within})"
+    rows = tx.execute(
+        f"SELECT r.fact_id {numbered} AND instr(r.meta, :number) AND (r.meta ->> '$.cortex4.id' = :number"
+        " OR :number IN (SELECT value FROM json_each(r.meta, '$.cortex4.duplicate_ids')))",
+        {**bindings, "number": number},
+    )
+    ids = sorted({str(row[0]) for row in rows})
+    if len(ids) > 1:
+        raise Conflict(
+            f"ambiguous number {number}: it matches {len(ids)} facts, including {' and '.join(ids[:2])}",
+            "pass the id instead",
+        )
+    if not ids and (
+        name.startswith("#") or query_value(tx, f"SELECT 1 {numbered} AND r.meta ->> '$.cortex4.id' LIMIT 1", bindings)
+    ):
+        raise NotFound(f"no fact has the number {number}", "if you meant an id, pass its last 8 hex digits")
+    return ids[0] if ids else name

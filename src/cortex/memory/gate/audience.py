@@ -11,7 +11,7 @@ from msgspec import structs
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.memory.facts import pins
+from cortex.memory.facts import marks
 from cortex.memory.model import GIT_META_KEY, PERSON_KEY, PROPOSAL_KEY, TEAM_META_KEY, UNSHARED_KEY, Fact
 from cortex.memory.state_records import HAS_HUB_POLICY
 
@@ -55,7 +55,7 @@ def build_preference_sql(*, is_owner: bool) -> str:
     """Return SQL that is true unless revision `r` is a preference for someone other than `:person`."""
     # The owner needs no sign-ins, so a hook can read a database that lacks their table.
     author = _build_author_sql(_KEY_HOLDER if is_owner else _PERSON)
-    is_for_all = f"{_IS_FROM_FILE} OR {pins.IS_PINNED} OR {IS_COPY}"
+    is_for_all = f"{_IS_FROM_FILE} OR {marks.IS_PINNED} OR {IS_COPY}"
     return f"(r.type <> '{PREFERENCE}' OR {author} = :person OR {is_for_all})"
 
 

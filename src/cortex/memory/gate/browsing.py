@@ -15,7 +15,7 @@ from cortex.db.connect import Tx, query_integer, query_value
 from cortex.documents.stored import file_parts
 from cortex.documents.stored.section_order import StoredSection, order_sections
 from cortex.ledger.mark_entries import TEAM_LINK, select_marked_sql
-from cortex.memory.facts import change_order, lookup, pins
+from cortex.memory.facts import change_order, lookup, marks
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.pages import IS_RETRACTED
 from cortex.memory.gate.reader import SYSTEM_READER
@@ -170,7 +170,7 @@ def select_facts(tx: Tx, filters: Filters, view: TimeView | None, now: str, *, i
         required = " AND ".join(f'"{word}"' for word in words)
         selection = _match_row_ids(selection, _search_index(tx, f"labels : ({required})"), "tagged")
     if filters.pinned:
-        selection = _match_rows(selection, f"fact_id IN ({pins.PINNED_IDS})")
+        selection = _match_rows(selection, f"fact_id IN ({marks.PINNED_IDS})")
     return selection
 
 

@@ -7,7 +7,7 @@ import msgspec
 from msgspec import structs
 
 from cortex.db.connect import Tx, query_integer
-from cortex.memory.facts import pins
+from cortex.memory.facts import marks
 from cortex.memory.facts.application_data import ITEM_TYPE, UNINDEXED_TYPE
 from cortex.memory.facts.lookup import AUTHOR, GIT_AUTHOR, SENDER, VERDICT, VIA_KEY
 from cortex.memory.gate.project_access import ProjectAccess
@@ -135,7 +135,7 @@ class Filters(msgspec.Struct, frozen=True, kw_only=True):
             parts.append(self.meta.sql)
             bindings.update(self.meta.bindings)
         if self.pinned:
-            parts.append(f"r.fact_id IN ({pins.PINNED_IDS})")
+            parts.append(f"r.fact_id IN ({marks.PINNED_IDS})")
         parts += [*self._build_exclusions(bindings), *self.reader.list_conditions(bindings)]
         if self.stale:
             parts.append(self.stale.to_sql(bindings))

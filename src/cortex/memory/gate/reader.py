@@ -9,11 +9,20 @@ from cortex.base import rule_scopes
 from cortex.base.subscribed_projects import PREFIX as SUBSCRIBED
 from cortex.db.connect import Tx
 from cortex.db.old_records import locate_records
-from cortex.memory.facts import pins
+from cortex.memory.facts import marks
 from cortex.memory.facts.application_data import HIDDEN_PREFIX
-from cortex.memory.gate import audience, patterns, states
+from cortex.memory.gate import audience, states
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
-from cortex.memory.gate.states import ALWAYS, BY_PERSON, OF_SOURCES, WITHHELD, DatabaseTraits, Purpose, Withheld
+from cortex.memory.gate.states import (
+    ALWAYS,
+    BY_PERSON,
+    OF_SOURCES,
+    WITHHELD,
+    DatabaseTraits,
+    Purpose,
+    Withheld,
+    build_conditions,
+)
 from cortex.memory.projects import projects
 
 # Each column is false if no fact can have the states beside it. `?1` lists the projects that are read, or is NULL.
@@ -28,6 +37,30 @@ _PROBES: dict[str, tuple[Withheld, ...]] = {
     f" CROSS JOIN revision AS r ON r.project_id = p.id AND r.key GLOB '{HIDDEN_PREFIX}*')": ("hidden message",),
 }
 _PROBE = f"SELECT {', '.join(_PROBES)}"
+
+# A derived pattern quotes its task inside its text. In a pattern that a user stored, the task is the entire text.
+# A pattern that has lost all its episodes still quotes the first one's task, and its `episode` is NULL.
+_CITED = """
+SELECT r.fact_id AS pattern, r.project_id AS place, j.value AS episode FROM {projects} CROSS JOIN revision AS r
+ON r.project_id = p.id AND r.type = 'pattern' LEFT JOIN json_each(r.meta, '$.pattern.evidence') AS j
+WHERE r.retired_at IS NULL AND ifnull(:only, r.fact_id) = r.fact_id
+AND instr(r.content, r.meta ->> '$.pattern.task') > 1
+"""
+# An imported pattern cites the ids that its episodes had before, until it is derived again.
+_IMPORTED = """
+SELECT place, r.meta ->> '$.imported.id' AS episode, r.fact_id FROM (SELECT DISTINCT place FROM cited
+WHERE episode IS NOT NULL AND place IS NOT (SELECT project_id FROM fact WHERE id = episode)) CROSS JOIN revision AS r
+ON r.project_id = place AND r.type = 'episode' AND r.thread IS NULL
+"""
+# The last revision of a retracted episode counts too, or tidying up after a dispute would bring its pattern back.
+_UNSUPPORTED = f"""
+WITH cited AS MATERIALIZED ({_CITED}), imported AS MATERIALIZED ({_IMPORTED})
+SELECT pattern FROM cited WHERE episode IS NULL UNION SELECT pattern
+FROM (SELECT * FROM cited UNION ALL SELECT pattern, place, fact_id FROM imported JOIN cited USING (place, episode))
+CROSS JOIN revision AS r INDEXED BY sqlite_autoindex_revision_2 ON r.fact_id = episode AND r.project_id = place
+WHERE r.number = (SELECT max(number) FROM revision WHERE fact_id = r.fact_id) AND NOT
+"""
+_NAMED_PROJECTS = "json_each(:names) AS named CROSS JOIN project AS p ON p.name = named.value"
 
 
 class Reader(Struct, frozen=True, kw_only=True):
@@ -82,7 +115,7 @@ class Reader(Struct, frozen=True, kw_only=True):
         if (self.is_personal or has_patterns) and not audience.may_have_others_facts(tx):
             absent.update(["proposed", *(BY_PERSON if self.person == audience.OWNER else ())])
         traits = DatabaseTraits(frozenset(absent), projects.may_be_reviewed(tx))
-        unsupported = patterns.list_unsupported(tx, traits, names, only_pattern) if has_patterns else []
+        unsupported = _list_unsupported(tx, traits, names, only_pattern) if has_patterns else []
         if not unsupported:
             traits = traits._replace(absent=traits.absent | {"source withheld"})
         return structs.replace(self, traits=traits, unsupported=msgspec.json.encode(unsupported).decode())
@@ -94,7 +127,7 @@ class Reader(Struct, frozen=True, kw_only=True):
         bindings["unsupported"] = self.unsupported
         if self.viewpoint is not None:
             bindings.update(self.viewpoint.bind())
-            conditions.append(f"({rule_scopes.DISTANCE} <= {self.viewpoint.distance_max} OR {pins.IS_PINNED})")
+            conditions.append(f"({rule_scopes.DISTANCE} <= {self.viewpoint.distance_max} OR {marks.IS_PINNED})")
         return conditions
 
 
@@ -112,3 +145,14 @@ def make_reader(purpose: Purpose, person: str | None, reach: ProjectAccess) -> R
 SYSTEM_READER = make_reader("maintenance", audience.OWNER, EVERYWHERE)
 # The reader of the episodes that a pattern is derived from.
 EVIDENCE_READER = Reader(purpose="derived", person=None, reach=EVERYWHERE, withheld=OF_SOURCES)
+
+
+def _list_unsupported(tx: Tx, traits: DatabaseTraits, names: tuple[str, ...] | None, only: str | None) -> list[str]:
+    """Return their ids in these projects, or in all. With `only`, check just that pattern."""
+    # No pattern cites a turn. Without that condition most databases have none, and need no query.
+    conditions = build_conditions(OF_SOURCES - ALWAYS, traits, is_owner=True)
+    if not conditions:
+        return []
+    query = _UNSUPPORTED.format(projects="project AS p" if names is None else _NAMED_PROJECTS)
+    bindings = {"names": msgspec.json.encode(names).decode(), "only": only}
+    return [str(fact_id) for (fact_id,) in tx.execute(f"{query} ({' AND '.join(conditions)})", bindings)]

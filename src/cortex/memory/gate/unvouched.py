@@ -22,9 +22,9 @@ def find_unvouched_ids(tx: Tx, facts: Iterable[Fact]) -> frozenset[str]:
 def build_apart_sql(*, may_be_reviewed: bool) -> str:
     if not may_be_reviewed:
         return APART
-    from cortex.trust.admission import support  # most databases have no reviewed project
+    from cortex.trust.admission import policy  # most databases have no reviewed project
 
-    return f"({APART} AND NOT {support.IS_SUPPORTED})"
+    return f"({APART} AND NOT {policy.IS_SUPPORTED})"
 
 
 def build_unvouched_sql(name: str) -> str:

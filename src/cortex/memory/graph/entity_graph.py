@@ -16,7 +16,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
 from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.graph import relation_words, tables
+from cortex.memory.graph import extract, tables
 
 _PREDICATES_SHOWN = 3
 
@@ -191,7 +191,7 @@ class EntityGraph:
         # Start from the rarer entity, so that a very common entity does not slow down the query.
         ends = sorted(pair, key=lambda node: self.describe(node).facts)
         evidence = self._list_evidence(_TOGETHER, ends, min(weight, limits.GRAPH_EVIDENCE_MAX))
-        return [self._build_edge(pair, relation_words.TOGETHER, weight, evidence)] if evidence else []
+        return [self._build_edge(pair, extract.TOGETHER, weight, evidence)] if evidence else []
 
     def _build_edge(self, ends: Pair, predicate: str, weight: int, evidence: list[str]) -> GraphEdge:
         names = [self.describe(node).name for node in ends]

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.base import limits
-from cortex.memory.graph import name_patterns, relation_words, sentences, word_lists
+from cortex.memory.graph import name_patterns, sentences, word_lists
 from cortex.memory.graph.sentences import BREAK, Name, Row, Sentence
 
 # Limits on the text that is scanned, and on the results for one fact.
@@ -39,6 +39,56 @@ _SHOUTED_WORDS = 4
 _TITLE_WORDS = 5
 _NOUN_CAPITAL_SIGNS = 2
 _STATED_MAX = ENTITIES_PER_FACT_MAX
+
+TOGETHER = "mentioned_with"
+
+# The phrases of each predicate. A leading `<` means that the phrase has subject and object swapped.
+_PHRASES = {
+    "uses": "uses, use, used, is using, are using, is built with, was built with, is written in, is implemented with",
+    "<uses": "is used by, are used by, used by",
+    "depends_on": "depends on, depend on, relies on, rely on, requires, require, is based on, runs on, run on,"
+    " is built on",
+    "<depends_on": "is required by, are required by",
+    "part_of": "is part of, are part of, belongs to, belong to, is a part of, is a component of, is a module of",
+    "<part_of": "includes, contains, consists of",
+    "works_at": "works at, works for, work at, work for, is employed by, is employed at",
+    "works_on": "works on, work on, is working on, are working on, worked on, maintains, maintain",
+    "<works_on": "is maintained by, are maintained by, maintained by",
+    "owns": "owns, own, is owner of, is the owner of",
+    "<owns": "is owned by, are owned by, owned by",
+    "replaces": "replaces, replace, replaced, has replaced, supersedes, superseded",
+    "<replaces": "is replaced by, was replaced by, replaced by, is superseded by, was superseded by, superseded by",
+    "is_a": "is a, is an, is a kind of, is an instance of",
+    "located_in": "is located in, is in, are in, lives in, live in, is based in, are based in, resides in,"
+    " is defined in,"
+    " are defined in, is implemented in, is declared in, is stored in, are stored in, is hosted in",
+    "calls": "calls, call, invokes, invoke",
+    "<calls": "is called by, called by, is invoked by",
+    "imports": "imports, import",
+    "<imports": "is imported by, imported by",
+    "fixed_by": "is fixed by, was fixed by, were fixed by, fixed by",
+    "<fixed_by": "fixes, fixed",
+    "created_by": "is created by, was created by, created by, is written by, was written by, written by, was made by,"
+    " made by, was built by, built by, authored by, was founded by, was designed by, designed by",
+    "<created_by": "created, creates, wrote, built, authored, founded, designed, invented",
+}
+_MEANINGS = {
+    phrase.strip(): (predicate.lstrip("<"), predicate.startswith("<"))
+    for predicate, phrases in _PHRASES.items()
+    for phrase in phrases.split(",")
+}
+PREDICATES = tuple(dict.fromkeys(predicate.lstrip("<") for predicate in _PHRASES))
+
+# Words that do not affect the relation.
+_FILLERS = frozenset(
+    {
+        "the", "a", "an", "our", "its", "their", "his", "her", "my", "your", "now", "also", "currently", "mostly",
+        "directly", "still", "already", "both", "mainly", "primarily", "always", "internally", "just", "either",
+    }
+)  # fmt: skip
+WORDS_MAX = 8
+# These predicates apply only if the name ends the phrase. In "is a Django app", Django is not the object.
+WHOLE_OBJECTS = frozenset({"is_a", "owns", "created_by", "fixed_by", "works_at"})
 
 
 class Mentioned(NamedTuple):
@@ -158,7 +208,7 @@ def _collect_stated_entity(collector: _Collector, name: object, kind: object) ->
 def _collect_stated_relation(collector: _Collector, subject: object, predicate: object, object_: object) -> set[str]:
     if not (isinstance(subject, str) and isinstance(predicate, str) and isinstance(object_, str)):
         return set()
-    meaning = relation_words.normalize_predicate(predicate) if len(predicate) <= limits.TYPE_CHARS_MAX else None
+    meaning = normalize_predicate(predicate) if len(predicate) <= limits.TYPE_CHARS_MAX else None
     if meaning is None:
         return set()
     collector.add_relation(
@@ -309,13 +359,13 @@ def _acts_like_a_name(items: Row, place: int) -> bool:
     for item in items[place + 1 :]:
         if isinstance(item, Name):
             if words not in _LIST_SEPARATORS:
-                return relation_words.match_predicate(words) is not None and (several or _is_singular(words[0]))
+                return _match_predicate(words) is not None and (several or _is_singular(words[0]))
             words = []
             several = True
             continue
         if not words and item in word_lists.NAME_VERBS:
             return True
-        if len(words) == relation_words.WORDS_MAX:
+        if len(words) == WORDS_MAX:
             return False
         words.append(item)
     return False
@@ -370,12 +420,12 @@ def _find_triples(items: Row) -> Iterator[tuple[Name, str, Name]]:
 def _find_predicate(words: list[str], items: Row, place: int) -> tuple[str, bool] | None:
     """Return the predicate and direction that `words` express, if the name at `place` is their object."""
     name = items[place]
-    relation = relation_words.match_predicate(words)
+    relation = _match_predicate(words)
     if relation is None or not isinstance(name, Name) or name.possessive:
         return None
     following = items[place + 1] if place + 1 < len(items) else BREAK
     continues = isinstance(following, Name) or (following[0].isalpha() and following not in word_lists.PLAIN_WORDS)
-    return None if continues and relation[0] in relation_words.WHOLE_OBJECTS else relation
+    return None if continues and relation[0] in WHOLE_OBJECTS else relation
 
 
 def _expand_triples(relation: tuple[list[Name], str, bool], object_: Name) -> Iterator[tuple[Name, str, Name]]:
@@ -393,3 +443,27 @@ def _infer_kinds_from_relation(subject: Name, predicate: str, object_: Name) -> 
         object_.kind = "organization"
     if predicate == "created_by" and object_.kind == "name":
         object_.kind = "person"
+
+
+def _match_predicate(words: list[str]) -> tuple[str, bool] | None:
+    """Return the predicate for the words between two names, and whether subject and object are swapped."""
+    if not 0 < len(words) <= WORDS_MAX:
+        return None
+    if words[-1] in {"a", "an"} and words[0] == "is":
+        significant = [word for word in words if word not in _FILLERS or word in {"a", "an"}]
+        if len(significant) == 2:
+            return "is_a", False
+    return _MEANINGS.get(" ".join(word for word in words if word not in _FILLERS))
+
+
+def normalize_predicate(predicate: str) -> tuple[str, bool] | None:
+    """Map a caller's predicate to the vocabulary. Also return whether subject and object are swapped.
+
+    An unknown predicate is kept in snake case. An invalid one gives None.
+    """
+    words = predicate.casefold().replace("_", " ").replace("-", " ").split()
+    known = _MEANINGS.get(" ".join(words))
+    if known is not None:
+        return known
+    own = "_".join(words)
+    return None if not own or not own.isprintable() or own == TOGETHER else (own, False)

@@ -6,17 +6,25 @@ Thai) are indexed as overlapping character pairs in a separate column. Those pai
 texts rarely share a whole sentence. Non-English words are also looked up by their stems, as prefixes.
 """
 
+import functools
 import re
+import threading
 import unicodedata
 from functools import lru_cache
 from typing import Any
 
+import apsw
 from msgspec import Struct
 
 from cortex.base import limits
 from cortex.base.sensitive.lazy_pattern import compile_lazily
 from cortex.db.connect import Tx
 from cortex.memory.index import languages, unspaced
+
+_CACHED_WORDS = 1 << 15
+
+# A tokenizer belongs to a connection, which only one thread may use at a time.
+_thread = threading.local()
 
 
 class Index(Struct, frozen=True):
@@ -255,3 +263,24 @@ def _read_row(tx: Tx, row_id: int, index: Index) -> tuple[Index, tuple[Any, ...]
         return _read_row(tx, row_id, TURNS)
     assert row is not None, f"row {row_id} of {index.view}"
     return index, tuple(row)
+
+
+def open_tokenizer(connection: apsw.Connection) -> apsw.FTS5Tokenizer:
+    name, *arguments = TOKENIZER.split()
+    return connection.fts5_tokenizer(name, arguments)
+
+
+@functools.lru_cache(_CACHED_WORDS)
+def stem_word(word: str) -> str:
+    """Return a word's Porter stem, in lower case and without accents. The parts of "built-in" are joined."""
+    return "".join(list_stems(word))
+
+
+def list_stems(text: str) -> list[str]:
+    if not hasattr(_thread, "tokenizer"):
+        _thread.tokenizer = open_tokenizer(apsw.Connection(":memory:"))
+    encoded = text.encode(errors="replace")
+    stems: Any = _thread.tokenizer(
+        encoded, apsw.FTS5_TOKENIZE_DOCUMENT, None, include_offsets=False, include_colocated=False
+    )
+    return list(stems)

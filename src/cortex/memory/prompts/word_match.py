@@ -18,7 +18,7 @@ from msgspec import Struct, structs
 from cortex.base import limits
 from cortex.base.rule_scopes import Viewpoint
 from cortex.db.connect import Bindings, Tx, query_integer, query_value
-from cortex.memory.facts import pins
+from cortex.memory.facts import marks
 from cortex.memory.gate import audience, gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource
@@ -347,7 +347,7 @@ def _choose_rows(
     narrow, params = filters.to_sql()
     visible, bindings = condition
     cursor: Any = tx.execute(
-        f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {pins.IS_PINNED} FROM json_each(:rows) AS ranked"
+        f"SELECT r.id, {_STATEMENT}, {reading.LASTING} OR {marks.IS_PINNED} FROM json_each(:rows) AS ranked"
         " CROSS JOIN revision AS r ON r.id = ranked.value CROSS JOIN project AS p ON p.id = r.project_id"
         f" WHERE {kind} AND {narrow} AND {visible}",
         {**params, **bindings, "rows": msgspec.json.encode(rows).decode()},

@@ -17,7 +17,7 @@ from cortex.memory.gate import unvouched
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import Period
 from cortex.memory.model import Confidence, Contradicts, Fact, Objection, RecordPart, States, read_record_part
-from cortex.memory.recall import arranging, fact_lines, folding, ranks
+from cortex.memory.recall import arranging, fact_lines, line_writer, ranks
 from cortex.memory.recall.arranging import Arrangement, Selection
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS, BriefingLine, FindPassage, LineWriter
 from cortex.memory.recall.shares import INCLUDED_SHARE
@@ -290,7 +290,7 @@ def _fit_notes(notes: Sequence[str], budget: int) -> str:
 
 def _fold(facts: list[Fact], later: dict[str, list[Fact]]) -> tuple[list[Fact], dict[str, list[Fact]]]:
     """Drop the facts that repeat an earlier one. The fact that is kept inherits their later facts."""
-    repeated = folding.find_repeats(facts)
+    repeated = line_writer.find_repeats(facts)
     # A repeat is kept if it has an objection or an anchor, or if it updates another fact.
     needed = {fact.id for group in later.values() for fact in group}
     distinct = [

@@ -5,24 +5,25 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.base import limits
+from cortex.base import limits, rule_scopes
 from cortex.db.connect import Tx, query_integer, query_value
 from cortex.ledger.fact_fields import RECORD_META_KEY
 from cortex.ledger.mark_entries import REPEATED, is_of_kind_sql
 from cortex.memory.anchors.briefing import BriefingAnchors
-from cortex.memory.facts import change_order, lookup, marks, pins
+from cortex.memory.facts import change_order, lookup, marks
 from cortex.memory.gate import audience, gated
 from cortex.memory.gate.audience import IS_PROPOSAL
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import FactSource, keep_vouched, narrow_sources
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import GIT_META_KEY, Fact
-from cortex.memory.recall import arranging, briefings, documents, fading, ranks, rule_files, shares
+from cortex.memory.projects import projects
+from cortex.memory.recall import arranging, briefings, fading, ranks, rule_files, shares
 from cortex.memory.recall.arranging import NOTHING, Selection
 from cortex.memory.recall.briefings import Briefing
 from cortex.memory.recall.line_writer import CHARS_PER_TOKEN, RECALL_LINE_TOKENS
@@ -30,6 +31,7 @@ from cortex.memory.updates import reading
 from cortex.sessions.kept import kept_sessions
 from cortex.sessions.kept.captured import LESSON_TAG
 from cortex.sessions.learned.opening import open_records
+from cortex.settings.project_detection import USER
 
 # The last session is searched for among this many recent episodes.
 RECALL_EPISODES_LOOKED = 10
@@ -92,6 +94,48 @@ _HAS_LATER = (
     "EXISTS (SELECT 1 FROM fact_link WHERE earlier = r.fact_id AND NOT repeats"
     f" AND (score >= {reading.REPLACED_SCORE} OR {reading.HAS_CURRENT_RULES}))"
 )
+
+# Sections of these types are briefed even if their document is a note.
+BRIEFED_TYPES = ("preference", "decision")
+# Work limits for each project: the documents that are named, and those whose sections are looked at.
+_NAMES_MAX = 50_000
+_INSPECTED_MAX = 2_000
+_STATEMENT_BYTES_MAX = 200
+
+# Each step skips to the next document in the index of fact keys.
+_NEXT_NAME = (
+    "(SELECT substr(key, 1, instr(key, '#') - 1) FROM revision INDEXED BY revision_slot"
+    " WHERE project_id = ?1 AND key >= {} AND instr(key, '#') ORDER BY key LIMIT 1)"
+)
+_FIRST_NAME = _NEXT_NAME.format("''")
+_LATER_NAME = _NEXT_NAME.format("name || '$'")
+_NAMES = (
+    f"WITH RECURSIVE document (name) AS (SELECT {_FIRST_NAME} UNION ALL SELECT {_LATER_NAME} FROM document"
+    f" WHERE name IS NOT NULL LIMIT {_NAMES_MAX}) SELECT name FROM document WHERE name IS NOT NULL"
+)
+_OF_DOCUMENT = (
+    "FROM revision AS r INDEXED BY revision_slot CROSS JOIN project AS p ON p.id = r.project_id"
+    " WHERE r.project_id = :place AND r.key >= d.value || '#' AND r.key < d.value || '$'"
+)
+# The rows of the documents in the JSON list `:briefed`.
+BRIEFED_ROWS = (
+    "SELECT s.id FROM json_each(:briefed) AS d CROSS JOIN revision AS s INDEXED BY revision_slot"
+    " ON s.project_id = :place AND s.key >= d.value || '#' AND s.key < d.value || '$'"
+)
+# A file that a rule file imports has a stored scope. A section with votes may lack it, so a few are checked.
+_TRAITS = (
+    f"d.value = '' OR NOT {ranks.IS_DOCUMENT_PART} AS is_stored, octet_length(r.content) AS bytes,"
+    f" instr(ifnull(r.meta, ''), '{rule_scopes.META_KEY}') > 0 AS is_imported"
+)
+_SECTIONS_CHECKED = 3
+_NOTE, _STATEMENT, _IMPORTED = range(3)
+# A file with one short statement is a fact like any other. This is NULL if the reader may see none of a file.
+_KIND = (
+    f"iif(count(*), iif(max(is_imported), {_IMPORTED}, iif(max(is_stored) OR count(*) = 1"
+    f" AND max(bytes) <= :statement_bytes, {_STATEMENT}, {_NOTE})), NULL)"
+)
+# No briefing has room for a file with this many sections.
+_RULE_SECTIONS_MAX = 1_000
 
 
 def brief_essentials(
@@ -212,7 +256,7 @@ def find_pinned(sources: Sequence[FactSource], view: TimeView) -> list[Fact]:
 
 
 def _read_pinned(source: FactSource, view: TimeView) -> list[Fact]:
-    if not (pinned := pins.list_pinned_rows(source.tx)):
+    if not (pinned := marks.list_pinned_rows(source.tx)):
         return []
     rows = f"json_each(:pinned) AS pin CROSS JOIN revision AS r ON r.id = pin.value {gated.JOIN_PROJECT}"
     newest = f"ORDER BY r.valid_from DESC, r.rev DESC LIMIT {limits.RECALL_FACTS_MAX}"
@@ -290,7 +334,7 @@ class _Reader:
         # For the type that is being read, by database and project.
         self._has_git_dates: dict[tuple[Tx, int], object] = {}
         # By database and project. A caller who filters by type, tag or source gets the sections of notes too.
-        self._documents: dict[tuple[Tx, int], documents.Documents] = {}
+        self._documents: dict[tuple[Tx, int], BriefingDocuments] = {}
         self._projects: dict[str, list[_Project]] = {}
         self._tie = "r.rev" if len(sources) > 1 or change_order.is_merged(sources[0].tx) else "r.id"
 
@@ -306,9 +350,9 @@ class _Reader:
                 kinds.setdefault(kind, []).append((source, project))
                 if not is_filtered and (tx, project) not in self._documents:
                     vouched = FactSource(tx, filters.withhold("unvouched"))
-                    self._documents[tx, project] = documents.read_documents(vouched, project, self._view)
+                    self._documents[tx, project] = _read_documents(vouched, project, self._view)
                     for name in self._documents[tx, project].rules:
-                        rules += documents.read_rules(source, project, self._view, name)
+                        rules += _read_rules(source, project, self._view, name)
         by_rank = sorted(kinds, key=lambda kind: (ranks.RANKS.get(kind, ranks.RANK_OTHER), kind))[: self._limit]
         if len(by_rank) > 2:
             # half the budget still exceeds one type's share
@@ -334,8 +378,8 @@ class _Reader:
         """Count the lasting facts that a briefing could show and that are not in `read`, up to _COUNTED_ROWS_MAX."""
         ids = msgspec.json.encode([fact.id for fact in read]).decode()
         count = 0
-        for kind, projects in self._projects.items():
-            for (tx, filters), place in projects:
+        for kind, places in self._projects.items():
+            for (tx, filters), place in places:
                 condition, bindings = _build_lasting_sql(tx, filters, self._view)
                 for is_section in (False, True):
                     source, within, named = self._choose_rows(kind, tx, place, is_section=is_section)
@@ -360,10 +404,10 @@ class _Reader:
         if not self._skips_notes(kind, tx, place, is_section=is_section):
             return lookup.FROM, within, named
         named["briefed"] = msgspec.json.encode(self._documents[tx, place].briefed).decode()
-        return _BY_ROW_ID, f"r.id IN ({documents.BRIEFED_ROWS}) AND {within}", named
+        return _BY_ROW_ID, f"r.id IN ({BRIEFED_ROWS}) AND {within}", named
 
     def _skips_notes(self, kind: str, tx: Tx, place: int, *, is_section: bool) -> bool:
-        return is_section and kind not in documents.BRIEFED_TYPES and (tx, place) in self._documents
+        return is_section and kind not in BRIEFED_TYPES and (tx, place) in self._documents
 
     def _estimate_shares(self, sizes: dict[str, int]) -> dict[str, float]:
         """Estimate the tokens that each type will get, from the token counts of its candidates."""
@@ -457,3 +501,61 @@ def _take(rows: list[_Row], tokens: float) -> Iterator[_Row]:
             return
         tokens -= row.tokens
         yield row
+
+
+# The imported documents of a briefing without a query. Rule files are quoted, and notes are left to pointers.
+
+
+class BriefingDocuments(NamedTuple):
+    """The names of a project's documents. `notes` has only those that the reader may see.
+
+    All sections of the `rules` are read. Those of the `briefed` documents compete with stored facts.
+    """
+
+    rules: list[str]
+    briefed: list[str]
+    notes: list[str]
+
+
+def _read_documents(source: FactSource, place: int, view: TimeView) -> BriefingDocuments:
+    """Sort the documents of the project with the id `place`."""
+    rows: Any = source.tx.execute(_NAMES, (place,))
+    names = [name for (name,) in rows]
+    documents = BriefingDocuments([], [], [])
+
+    def add_briefed(name: str, *, is_imported: bool = False) -> None:
+        # A handbook's rule files are not in this clone.
+        is_binding = rule_scopes.is_binding(name, is_imported=is_imported) and not source.filters.included
+        (documents.rules if is_binding else documents.briefed).append(name)
+
+    is_personal = place == projects.find_number(source.tx, USER)
+    for name in filter(rule_scopes.is_rule_document, names):
+        add_briefed(name)
+    others = sorted(set(names).difference(documents.rules, documents.briefed))[:_INSPECTED_MAX]
+    if not others:
+        return documents
+    visible, bindings = source.filters.to_visible_sql(view)
+    sections = f"SELECT {_TRAITS} {_OF_DOCUMENT} AND {ranks.IS_SECTION} AND {visible}"
+    # An included handbook's shortest pages are stubs, which every session of every project would get.
+    bindings["statement_bytes"] = 0 if source.filters.included else _STATEMENT_BYTES_MAX
+    rows = source.tx.execute(
+        f"SELECT d.value, (SELECT {_KIND} FROM ({sections} LIMIT {_SECTIONS_CHECKED})) FROM json_each(:names) AS d",
+        bindings | {"place": place, "names": msgspec.json.encode(others).decode()},
+    )
+    for name, kind in rows:
+        if kind == _NOTE and not is_personal:  # A person's own files say how they want an agent to work.
+            documents.notes.append(name)
+        elif kind is not None:
+            add_briefed(name, is_imported=kind == _IMPORTED)
+    return documents
+
+
+def _read_rules(source: FactSource, place: int, view: TimeView, document: str) -> list[Fact]:
+    """Read the sections of a rule file that apply to the reader, in their order."""
+    rows = (
+        f"revision AS r INDEXED BY revision_slot {gated.JOIN_PROJECT} AND r.project_id = :place"
+        f" AND r.key >= :document || '#' AND r.key < :document || '$' AND {ranks.IS_DOCUMENT_PART}"
+    )
+    named = {"place": place, "document": document}
+    sections = gated.select_facts(source, view, rows, named, f"LIMIT {_RULE_SECTIONS_MAX}", limits.RECALL_FACT_CHARS)
+    return sorted(sections, key=ranks.read_line)

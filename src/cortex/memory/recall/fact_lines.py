@@ -9,7 +9,7 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import format_label, quote, quote_lines
-from cortex.memory.anchors.lines import summarize_anchors
+from cortex.memory.anchors.stored import summarize_anchors
 from cortex.memory.model import KNOWN_TYPES, Fact, Objection, read_record_part
 from cortex.memory.recall import ranks
 

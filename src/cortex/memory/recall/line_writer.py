@@ -1,6 +1,6 @@
 """Writing of a briefing's lines within its token budget. A guessed update never replaces its fact."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from itertools import accumulate
@@ -12,10 +12,13 @@ from cortex.base import limits, token_count
 from cortex.base.ids import shorten_id
 from cortex.base.quoting import quote_lines, read_quoted
 from cortex.ledger.fact_fields import RECORD_META_KEY
+from cortex.memory.gate import scopes
 from cortex.memory.model import LATER_LABEL, Fact
-from cortex.memory.recall import fact_lines, folding, ranks, shares
+from cortex.memory.recall import fact_lines, ranks, shares
 from cortex.memory.recall.fact_lines import LineDefaults
+from cortex.memory.statements.identity import are_identical, count_fixed_signs, identify_statement
 from cortex.sessions.kept import kept_sessions
+from cortex.settings.project_detection import USER
 
 if TYPE_CHECKING:
     from cortex.memory.facts.shortening import FactPassage
@@ -36,6 +39,8 @@ _LATER_SHARE = 0.4
 _AHEAD_TOKENS = 100
 _LINES_AHEAD = 2
 _APART = "Set apart because their authors are unvouched. Check before relying on any of these:"
+
+_DATE_CHARS = len("2026-01-31")
 
 
 class BriefingLine(Struct, frozen=True):
@@ -179,9 +184,7 @@ class LineWriter:
         self, fact: Fact, written: dict[str, BriefingLine], room: int, defaults: LineDefaults
     ) -> BriefingLine | None:
         others = written.values() if fact.key is not None else ()
-        against = [line.fact.id for line in others if folding.are_contradictory(fact, line.fact)][
-            : limits.CONTRADICTS_MAX
-        ]
+        against = [line.fact.id for line in others if are_contradictory(fact, line.fact)][: limits.CONTRADICTS_MAX]
         opens_apart = fact.id in self._apart and not any(each in self._apart for each in written)
         before = f"\n{_APART}\n" if opens_apart else "\n"
         if self._is_matched_section(fact):
@@ -301,3 +304,53 @@ def _relabel(line: BriefingLine, expected: list[str] | None, shown: list[str] | 
     named = [each for each in expected[:_OLDER_NAMED_MAX] if each in (shown or ())]
     label = f" {_format_label(named)}" if named else f" {LATER_LABEL}" if shown else ""
     return structs.replace(line, text=line.text.replace(f" {_format_label(expected)}] ", f"{label}] ", 1))
+
+
+def find_repeats(facts: Sequence[Fact]) -> dict[str, Fact]:
+    """Map the id of each repeat to the earlier fact that it repeats."""
+    repeated = {}
+    by_identity: dict[str, list[Fact]] = defaultdict(list)
+    signs = [count_fixed_signs(fact.content) for fact in facts]
+    totals = Counter(signs)
+    for fact, own in zip(facts, signs, strict=True):
+        if totals[own] == 1:
+            continue
+        identical = by_identity[identify_statement(fact.content)]
+        # Only the beginning of a very long text was read.
+        is_cut = len(fact.content) >= limits.RECALL_FACT_CHARS
+        first = None if is_cut else next((each for each in identical if _has_same_scope(fact, each)), None)
+        if first is None:
+            identical.append(fact)
+        else:
+            repeated[fact.id] = first
+    return repeated
+
+
+def _has_same_scope(fact: Fact, earlier: Fact) -> bool:
+    """Check that two facts have the same project, scope, key and dialogue date. Otherwise their meaning may differ."""
+    if scopes.describe_scope(earlier) not in {"", scopes.describe_scope(fact)}:
+        return False
+    if fact.project != earlier.project and USER not in {fact.project, earlier.project}:
+        return False
+    if fact.thread is not None and fact.valid_from[:_DATE_CHARS] != earlier.valid_from[:_DATE_CHARS]:
+        return False
+    # The key of a document section gives its location, not its subject.
+    is_section = "#" in (fact.key or "") and "#" in (fact.source or "")
+    return is_section or fact.key in {None, earlier.key}
+
+
+def are_contradictory(one: Fact, other: Fact) -> bool:
+    """Check whether two facts give different values for the same key at the same time.
+
+    The facts must be in the same project, or one of them must be in the project `user`.
+    """
+    if one.key is None or one.key != other.key or one.id == other.id:
+        return False
+    if one.project != other.project and USER not in {one.project, other.project}:
+        return False
+    is_disjoint = _ends_before(one, other) or _ends_before(other, one)
+    return not is_disjoint and not are_identical(one.content, other.content)
+
+
+def _ends_before(one: Fact, other: Fact) -> bool:
+    return one.valid_until is not None and one.valid_until <= other.valid_from

@@ -2,7 +2,7 @@
 
 from typing import Literal, NamedTuple, get_args
 
-from cortex.base.short_hashes import compute_sha256
+from cortex.base.ids import compute_sha256
 from cortex.memory.review.decisions import ENDING_DIGITS, REVIEWED
 from cortex.memory.review.rows import FactRow
 

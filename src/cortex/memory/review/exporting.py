@@ -6,7 +6,7 @@ from cortex.db.connect import Tx
 from cortex.ledger import carried_decisions
 from cortex.ledger.carried_decisions import FactDecisions
 from cortex.ledger.mark_entries import ENDING_DIGITS, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY
-from cortex.memory.facts import marks, pins
+from cortex.memory.facts import marks
 from cortex.memory.model import Fact
 
 
@@ -15,7 +15,7 @@ def read_all_decisions(tx: Tx) -> dict[str, FactDecisions]:
 
 
 def mark_for_export(fact: Fact, decisions: dict[str, FactDecisions]) -> Fact:
-    fact = pins.mark_for_export(fact)
+    fact = marks.mark_for_export(fact)
     decided = decisions.get(fact.id[-ENDING_DIGITS:]) if fact.retired_at is None else None
     if decided is None and REVIEW_EXPORT_KEY not in (fact.meta or ()):
         return fact

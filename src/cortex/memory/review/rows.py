@@ -11,7 +11,7 @@ from cortex.documents.stored import file_parts
 from cortex.errors import Invalid
 from cortex.ledger.mark_entries import DECISION, OVERRULES_KEY
 from cortex.memory.anchors.stored import META_KEY
-from cortex.memory.facts import pins, repeats
+from cortex.memory.facts import lookup, marks
 from cortex.memory.facts.application_data import IS_APPLICATION_DATA
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import IS_PROPOSAL
@@ -40,7 +40,7 @@ _OBJECTED = (
 )
 _COLUMNS = (
     f"r.fact_id, r.id, r.number, r.fingerprint, r.salt, p.name, substr(r.content, 1, {_TEXT_CHARS}), r.type, r.key,"
-    f" r.tags, r.recorded_at, {repeats.STATED_AT}, r.valid_until, r.log, r.idx, {pins.IS_PINNED},"
+    f" r.tags, r.recorded_at, {lookup.STATED_AT}, r.valid_until, r.log, r.idx, {marks.IS_PINNED},"
     f" {captured.IS_CANDIDATE},"
     f" r.thread IS NOT NULL OR {kept_sessions.IS_SAVED_SESSION} OR r.type = 'pattern',"
     f""" ifnull(instr(r.meta, '"{META_KEY}"'), 0) > 0,"""

@@ -158,9 +158,9 @@ def _find_overruled(reader: RowReader, rows: Sequence[FactRow]) -> Iterator[Revi
     """Yield a case for each fact whose file has changed the words that a person had corrected."""
     for row in rows:
         if row.may_overrule and row.holds and not reader.is_reviewed(row):
-            from cortex.documents.stored import entry_marks  # most hooks find no such fact
+            from cortex.documents.stored import file_parts  # most hooks find no such fact
 
-            if corrected := entry_marks.find_overruled(reader.sources[row.file].tx, row.id):
+            if corrected := file_parts.find_overruled(reader.sources[row.file].tx, row.id):
                 yield make_case(
                     "changed", row, "Its file changed the text that was corrected here.", corrected.revision
                 )

@@ -14,7 +14,7 @@ import msgspec
 
 from cortex.db.connect import Tx
 from cortex.memory.facts.change_versions import Versions
-from cortex.memory.index import special_letters, spellings, stemming
+from cortex.memory.index import full_text, special_letters, spellings
 
 # The summary is updated on the event loop, so an update reads only a few short facts.
 ROWS_MAX = 16
@@ -66,7 +66,7 @@ class RecentAdditions:
 def list_result_triggers(query: str, hit_ids: Iterable[str]) -> tuple[str, ...] | None:
     """Return the triggers of a full-text result, or None if its query matches more than whole stems."""
     terms = spellings.list_plain_terms(query)
-    return None if terms is None else (*stemming.list_stems(" ".join(terms)), *hit_ids)
+    return None if terms is None else (*full_text.list_stems(" ".join(terms)), *hit_ids)
 
 
 def _read_triggers(tx: Tx, projects: tuple[str, ...], after: int) -> dict[str, int] | None:
@@ -78,5 +78,5 @@ def _read_triggers(tx: Tx, projects: tuple[str, ...], after: int) -> dict[str, i
         alike = [str(fact_id) for (fact_id,) in tx.execute(_ALIKE, (row,))]
         if len(alike) > ALIKE_MAX:
             return None
-        triggers |= dict.fromkeys((*stemming.list_stems(text), *alike), row)
+        triggers |= dict.fromkeys((*full_text.list_stems(text), *alike), row)
     return triggers

@@ -14,8 +14,15 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx
 from cortex.memory.facts.application_data import MESSAGE_TYPE
 from cortex.memory.index.fuse import Fused, order_scores, round_scores
-from cortex.memory.search.dialogue_roles import Role, classify_speaker, read_role
-from cortex.memory.search.speakers import IS_TURN, SPEAKER, Speakers, build_name_pattern
+from cortex.memory.search.speakers import (
+    IS_TURN,
+    SPEAKER,
+    Role,
+    Speakers,
+    build_name_pattern,
+    classify_speaker,
+    read_role,
+)
 
 # The length at which a turn and its window have equal weight. A shorter turn depends more on its neighbours.
 WINDOW_EVEN_CHARS = 150

@@ -15,8 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from cortex.base import limits
-from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx
+from cortex.db.connect import Tx, insert_rows
 from cortex.memory.facts import change_versions
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.index.full_text import STOP_WORDS, build_unspaced_grams

@@ -1,12 +1,15 @@
 """Search over the facts of all sources: collect each source's candidates, pool them, rank them and read the best."""
 
-from collections.abc import Sequence
+import heapq
+import re
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.base.excerpts import Focus
+from cortex.base.sentences import split_sentences
 from cortex.db.connect import Tx, query_value
 from cortex.memory.facts.shortening import FactPassage
 from cortex.memory.gate import gated
@@ -20,16 +23,25 @@ from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.recall import ranks
-from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, snippets
+from cortex.memory.search import collecting, passages, period_ranking, ranking, reranking, session_languages, snippets
 from cortex.memory.search.application_scope import selects_items
-from cortex.memory.search.candidates import Lists, pool_candidates
-from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery
+from cortex.memory.search.candidates import Candidates, Lists, pool_candidates
+from cortex.memory.search.query import Boost, Explanation, Hit, Mode, SearchQuery, ServerMatches
 from cortex.memory.search.snippets import Snippet
 
 __all__ = ["Boost", "Explanation", "Hit", "Mode", "Ranking", "SearchQuery", "explain", "find_passage", "search"]
 
 # The length of a passage found by full-text matching.
 WORDS_PASSAGE_CHARS = 500
+
+# The number of facts that may move up, and the number of top results that are checked for a quote.
+ANSWERS_MAX = 3
+CHECKED_MAX = 10
+# From this cosine on, a fact is about the query's subject whichever words it uses.
+_SAME_SUBJECT_FROM = 0.5
+
+# The score bonus for matching all query words. It is added to the cosine similarity.
+_WORDS_WEIGHT = 0.35
 
 
 @dataclass(frozen=True)
@@ -62,18 +74,14 @@ def search(
     fused = ranked.fused
     has_episodes = any(traits.is_episode for traits in pool.candidates.traits.values())
     if has_episodes:
-        from cortex.memory.search import quoting_episodes  # few searches need it
-
-        fused = quoting_episodes.put_answers_first(sources[0].tx, wanted, pool.candidates, ranked, pool.read_facts)
+        fused = _put_answers_first(sources[0].tx, wanted, pool.candidates, ranked, pool.read_facts)
     best = ranking.take_best(wanted, pool.keep_readable(fused))
     hits = pool.make_hits(best, ranked.lists, chars, explains=wanted.explains)
     close = ranked.close
     if (server := wanted.server) is not None:
         close = close and bool(hits)
         if server.candidates is None:
-            from cortex.memory.search import unscored_hits  # few searches need it
-
-            hits = unscored_hits.merge_hits(sources[0].tx, wanted, hits, server, close=close)
+            hits = _merge_hits(sources[0].tx, wanted, hits, server, close=close)
         elif wanted.min_score is None:
             hits += server.hits  # Some may not be among the candidates, such as a briefing's facts about nearby code.
         close = close or server.close
@@ -220,3 +228,86 @@ def _match_passage(tx: Tx, content: str, parsed: Query | None, nearest: VectorHi
     if parsed is not None and (focus := snippets.Matcher(tx, parsed).find_focus(content, WORDS_PASSAGE_CHARS)):
         return FactPassage(content, focus)
     return FactPassage(content, Focus(nearest.start, nearest.end) if nearest else Focus(0, passages.PASSAGE_CHARS))
+
+
+# Keeps episodes that quote a question from ranking above the facts that answer it. "Asked how we deploy to staging" has
+# every word of that question, so it beats the answer in every list. Other episodes keep their rank, and so does this
+# one if no fact fits.
+
+
+def _put_answers_first(
+    tx: Tx,
+    wanted: SearchQuery,
+    candidates: Candidates,
+    ranked: ranking.RankedCandidates,
+    read_facts: Callable[[list[int]], dict[int, Fact]],
+) -> list[Fused]:
+    """Move the best facts before the first episode that repeats the query. They get its score."""
+    fused = ranked.fused
+    episodes = {row for row, traits in candidates.traits.items() if traits.is_episode}
+    leading = [one.id for one in fused[:CHECKED_MAX] if one.id in episodes]
+    parsed = full_text.parse(wanted.words, None) if leading and not ranked.lifts else None
+    if parsed is None or session_languages.asks_what_was_done(wanted.query):
+        return fused
+    lists: Lists = {name: [one for one in each if one[0] not in episodes] for name, each in ranked.lists.items()}
+    alone = ranking.rank_candidates(wanted, structs.replace(candidates, lists=lists, more={}), limits.LIST_DEPTH)
+    best = [one.id for one in alone.fused[:ANSWERS_MAX]]
+    texts = {row: fact.content for row, fact in read_facts([*leading, *best]).items()}
+    matcher = snippets.Matcher(tx, parsed)
+    quoting = [row for row in leading if matcher.has_most_words(texts.get(row, ""))]
+    if not quoting:
+        return fused
+    cosines = dict(lists.get("vector", ()))
+    answers = {row for row in best if matcher.has_most_words(texts.get(row, ""))}
+    if wanted.floor is not None:
+        answers.update(row for row in best if cosines.get(row, 0.0) >= _SAME_SUBJECT_FROM)
+    if any(_has_question(texts[row], wanted.words, parsed, matcher) for row in quoting):
+        # An answer often shares only one word with its question.
+        close_from = wanted.floor.close_from if wanted.floor else 0.0
+        answers.update(row for row, cosine in cosines.items() if cosine >= close_from)
+        answers.update(row for row, _ in lists.get("text", ()))
+    place = [one.id for one in fused].index(quoting[0])
+    answers = answers.intersection(best).difference(one.id for one in fused[:place])
+    moved = [Fused(row, fused[place].score) for row in best if row in answers]
+    return [*fused[:place], *moved, *(one for one in fused[place:] if one.id not in answers)]
+
+
+def _has_question(text: str, query: str, parsed: Query, matcher: snippets.Matcher) -> bool:
+    """Check whether a text asks the query, or repeats it in a sentence. Keywords alone are no question."""
+    if any(
+        matcher.has_most_words(sentence) for sentence in split_sentences(text) if "?" in sentence or "？" in sentence
+    ):
+        return True
+    words = re.findall(r"\w+", query.lower())
+    # Reported speech keeps the first word and the terms: "how do we deploy" becomes "asked how we deploy".
+    needed = {words[0], *parsed.terms}
+    is_sentence = words[0] in parsed.ignored or "?" in query
+    return is_sentence and any(needed.issubset(re.findall(r"\w+", each.lower())) for each in split_sentences(text))
+
+
+def _merge_hits(tx: Tx, wanted: SearchQuery, local: list[Hit], server: ServerMatches, *, close: bool) -> list[Hit]:
+    """Interleave both lists by cosine and matched words, and preserve the order of each. `close` describes `local`."""
+    parsed = full_text.parse(wanted.words, None)
+    if parsed is None or not local:
+        return [*server.hits, *local][: wanted.top_k]
+    matcher = snippets.Matcher(tx, parsed)
+    has_cosines = any(map(_get_cosine, local)) and any(map(_get_cosine, server.hits))
+
+    def count_words(hit: Hit) -> int:
+        return len(set(map(str.lower, matcher.list_matches(hit.fact.content))))
+
+    def score_hit(hit: Hit) -> tuple[float, str]:
+        fit = has_cosines * _get_cosine(hit) + _WORDS_WEIGHT * min(1.0, count_words(hit) / len(parsed.terms))
+        if wanted.phrase is None:
+            return fit, ""
+        # Without a subject, all facts of the period score the same, and the latest come first.
+        return period_ranking.weigh_unscored(wanted.phrase, hit.fact, fit), hit.fact.valid_from
+
+    # If only one side has close hits, keep the other side's hits only if they share a word with the query.
+    remote = [hit for hit in server.hits if server.close or not close or count_words(hit)]
+    own = [hit for hit in local if close or not server.close or count_words(hit)]
+    return list(heapq.merge(remote, own, key=score_hit, reverse=True))
+
+
+def _get_cosine(hit: Hit) -> float:
+    return max((one.score for one in hit.explain if one.list == "vector"), default=0.0)

@@ -15,8 +15,7 @@ from cortex.base.excerpts import Focus
 from cortex.db.connect import Tx
 from cortex.memory.facts import shortening
 from cortex.memory.index import unspaced
-from cortex.memory.index.full_text import Query
-from cortex.memory.index.stemming import open_tokenizer
+from cortex.memory.index.full_text import Query, open_tokenizer
 from cortex.memory.model import Fact
 
 # The text, and the character range [start, end) of each match in it.

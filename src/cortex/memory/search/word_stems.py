@@ -1,6 +1,6 @@
 """The stems by which two texts are compared word for word."""
 
-from cortex.memory.index.stemming import stem_word
+from cortex.memory.index.full_text import stem_word
 from cortex.memory.search.near_duplicates import extract_words
 
 

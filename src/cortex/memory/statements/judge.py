@@ -10,7 +10,7 @@ import re
 from typing import Literal
 
 from cortex.base import limits
-from cortex.memory.index.stemming import stem_word
+from cortex.memory.index.full_text import stem_word
 from cortex.memory.search import near_duplicates
 from cortex.memory.statements import statement_words as lists
 from cortex.memory.statements.identity import identify_statement

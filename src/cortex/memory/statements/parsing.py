@@ -5,9 +5,9 @@ import re
 from typing import NamedTuple
 
 from cortex.memory.index import unspaced
-from cortex.memory.index.stemming import stem_word
-from cortex.memory.nearest.subjects import CHOICES
+from cortex.memory.index.full_text import stem_word
 from cortex.memory.statements import statement_words as lists
+from cortex.memory.statements.word_overlap import CHOICES
 
 # A longer text is not parsed, because it is rarely a single statement.
 STATEMENT_CHARS_MAX = 500

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from cortex.db.connect import Tx, query_value
 from cortex.db.old_records import locate_records
-from cortex.memory.facts.repeats import MARKS_OF_FACT
+from cortex.memory.facts.lookup import MARKS_OF_FACT
 from cortex.memory.gate import scopes, unvouched
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.gated import read_visible

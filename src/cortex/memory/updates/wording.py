@@ -6,9 +6,9 @@ from functools import cached_property, lru_cache
 from itertools import pairwise
 
 from cortex.base.sentences import split_sentences
-from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.facts.counts import is_foreign
 from cortex.memory.index import full_text, languages, unspaced
-from cortex.memory.index.stemming import stem_word
+from cortex.memory.index.full_text import stem_word
 from cortex.memory.statements import statement_words
 
 # Only the start of a text is compared.

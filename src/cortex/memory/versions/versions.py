@@ -8,7 +8,7 @@ from cortex.documents.stored import file_parts
 from cortex.documents.stored.file_parts import FilePart
 from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.changes import facts
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import RevisionContent
 from cortex.memory.versions import histories
@@ -86,7 +86,7 @@ def list_shadowed(tx: Tx, fact_id: str, now: str) -> list[str]:
 
 def list_outdated(tx: Tx, removed: Collection[str], now: str) -> list[str]:
     """Return the values that preceded these facts under their keys, and that would be current without them."""
-    previous = (str(one) for fact_id in removed for (one,) in tx.execute(pins.PREVIOUS_VALUE, (fact_id,)).fetchall())
+    previous = (str(one) for fact_id in removed for (one,) in tx.execute(marks.PREVIOUS_VALUE, (fact_id,)).fetchall())
     return [one for one in previous if one not in removed and is_shadowed(tx, one, now, removed)]
 
 

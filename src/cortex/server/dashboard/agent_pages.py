@@ -10,8 +10,7 @@ from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.request import PageRequest
 from cortex.trust.ops.agents import agents
-from cortex.trust.ops.agents.agents import ListAgents, ShowAgent
-from cortex.trust.ops.agents.history import ReadAgentHistory
+from cortex.trust.ops.agents.agents import ListAgents, ReadAgentHistory, ShowAgent
 from cortex.trust.ops.ledger import browse
 from cortex.trust.votes.reputation_history import Milestone
 from cortex.trust.votes.verdicts import to_day

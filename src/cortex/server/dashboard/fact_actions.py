@@ -22,8 +22,8 @@ from cortex.server.dashboard.notices import ActionNotice
 from cortex.server.dashboard.request import PageRequest
 from cortex.trust.ops.votes import ballots, resolve
 from cortex.trust.ops.votes.ballots import CastVote
-from cortex.trust.ops.votes.last_resolution import Truth
 from cortex.trust.ops.votes.resolve import ResolveFact
+from cortex.trust.ops.votes.tally import Truth
 
 
 @dataclass(frozen=True)

@@ -14,11 +14,10 @@ from cortex.memory.ops.erasure import operations as erasure
 from cortex.memory.ops.erasure.requests import ForgetFacts
 from cortex.memory.ops.export.download import DownloadFacts, FactDownload, download_facts
 from cortex.memory.ops.facts import retract_many, write
-from cortex.memory.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts
-from cortex.memory.ops.facts.browse_fetched import browse_fetched
+from cortex.memory.ops.facts.browse import BrowsedFacts, BrowseFacts, browse_facts, browse_fetched
 from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.ops.facts.retract_many import RetractFacts
-from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
+from cortex.server.dashboard import fact_actions, fact_use, forms, rendering
 from cortex.server.dashboard.fact_filters import SORT_LABELS, FactFilters, read_filters, read_position
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
@@ -60,7 +59,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         "facts.html",
         200 if fault is None else get_http_status(fault),
         request=request,
-        listed=structs.replace(listed, facts=fact_display.hide_all_prompts(request, listed.facts)),
+        listed=structs.replace(listed, facts=rendering.hide_all_prompts(request, listed.facts)),
         use=use,
         filters=filters,
         sorts=SORT_LABELS,
@@ -238,7 +237,7 @@ async def _ask_to_confirm(
         status,
         request=request,
         action=request.form["action"],
-        facts=fact_display.hide_all_prompts(request, facts),
+        facts=rendering.hide_all_prompts(request, facts),
         failures=failures,
         preview=await fact_actions.preview_erasure(request, facts),
         back=back,

@@ -14,10 +14,9 @@ from cortex.memory.gate.browsing import Sharing
 from cortex.memory.gate.labels import has_state
 from cortex.memory.model import HOW_TO_VOTE, PROPOSAL_KEY
 from cortex.memory.ops.facts.read import FactView, ShowFact
-from cortex.server.dashboard import fact_actions, fact_display, fact_use, forms, rendering
+from cortex.server.dashboard import fact_actions, fact_use, forms, rendering
 from cortex.server.dashboard.charts import TimeScale
-from cortex.server.dashboard.panels import read_panel
-from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard.request import PageRequest, read_panel
 from cortex.server.problems import get_http_status
 from cortex.sessions.kept import kept_sessions, turns
 from cortex.sessions.kept.session_turns import omit_turn_ids
@@ -58,7 +57,7 @@ class FactTimeline:
 async def show(request: PageRequest, fault: CortexError | None = None) -> Response:
     """Show a fact by its full or short ID. If `fault` is set, show the rejected form again with its input."""
     stored = await request.call(ShowFact(id=request.path["id"], history=True))
-    if fact_display.is_turn(stored):
+    if rendering.is_turn(stored):
         return await _show_turn(request, stored, fault)
     fact = _hide_prompts(request, stored)
     history = await request.call(ReadLedgerHistory(fact=fact.id)) if request.may(ledger.ledger_history) else None
@@ -133,11 +132,11 @@ def _awaits_review(fact: FactView, now: str) -> bool:
 
 
 def _hide_prompts(request: PageRequest, fact: FactView) -> FactView:
-    revisions = fact_display.hide_all_prompts(request, fact.revisions)
+    revisions = rendering.hide_all_prompts(request, fact.revisions)
     # The values of a key have no type, so a saved session among them cannot be recognised.
     may_have_prompts = not request.is_local and (fact.key or "").startswith(kept_sessions.KEY_PREFIX)
     slot = [] if may_have_prompts else fact.slot
-    return structs.replace(fact_display.hide_prompts(request, fact), revisions=revisions, slot=slot)
+    return structs.replace(rendering.hide_prompts(request, fact), revisions=revisions, slot=slot)
 
 
 async def _read_related_texts(request: PageRequest, fact: FactView) -> dict[str, str]:
@@ -151,7 +150,7 @@ async def _read_related_texts(request: PageRequest, fact: FactView) -> dict[str,
     revisions = [ToldRevision(id=fact_id, at=request.context.now()) for fact_id in sorted(ids)[:LOOKUPS_MAX]]
     with suppress(CortexError):  # The links then show IDs.
         for other in filter(None, (await request.call(LookUpToldFacts(revisions=revisions))).facts):
-            texts[other.id] = fact_display.read_told_text(request, other)
+            texts[other.id] = rendering.read_told_text(request, other)
     return texts
 
 
@@ -161,7 +160,7 @@ async def act(request: PageRequest) -> Response:
         fact = await fact_actions.read_unchanged(request, request.path["id"], request.form.get("revision", ""))
         if request.form["action"] == "forget" and "confirmed" not in request.form:
             back = rendering.build_link("facts", fact.id, project=request.project)
-            facts = [fact_display.hide_prompts(request, fact)]
+            facts = [rendering.hide_prompts(request, fact)]
             return rendering.render_page(
                 "confirm.html",
                 request=request,

@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from cortex.memory.model import Fact
-from cortex.server.dashboard.fact_display import read_session_title
+from cortex.server.dashboard.rendering import read_session_title
 from cortex.server.dashboard.request import PageRequest
 from cortex.sessions.ops.activity import labels, usage
 from cortex.sessions.ops.activity.model import FactDelivery, FactReach, ListActivity

@@ -8,9 +8,8 @@ from cortex.base import limits
 from cortex.base.user_projects import is_user_project
 from cortex.errors import Forbidden, NotFound
 from cortex.memory.graph.entity_graph import EntitySummary
-from cortex.memory.ops.facts import mentions
-from cortex.memory.ops.facts.graph import ListEntities, Neighbourhood, ShowGraph
-from cortex.memory.ops.facts.mentions import Mentions, ReadMentions
+from cortex.memory.ops.facts import graph
+from cortex.memory.ops.facts.graph import ListEntities, Mentions, Neighbourhood, ReadMentions, ShowGraph
 from cortex.memory.ops.facts.read import ReadHistory
 from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
@@ -67,7 +66,7 @@ async def _read_texts(request: PageRequest, project: str | None, found: Neighbou
     if request.find_connection(project or request.context.caller.project) is None:
         other_ids = [edge.evidence[0] for edge in found.edges]
         reading = ReadMentions(entity=found.entity, project=project, other_ids=other_ids)
-        texts: Mentions = await request.call_listing(mentions.read_mentions, reading)
+        texts: Mentions = await request.call_listing(graph.read_mentions, reading)
         return texts
     # Each of a server's facts takes a request, so read only those that the graph names for its centre.
     facts = {}

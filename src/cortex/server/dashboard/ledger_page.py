@@ -2,9 +2,11 @@
 
 import asyncio
 import logging
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
-from typing import NamedTuple
+from itertools import groupby
+from typing import Literal, NamedTuple
 
 import msgspec
 from msgspec import Struct
@@ -14,21 +16,26 @@ from cortex.base import ids, limits
 from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.system import server_state
 from cortex.errors import CortexError, Forbidden, NotFound
+from cortex.ledger import checkpoint, mark_entries
 from cortex.ledger.findings import CODES, Finding, Verification
-from cortex.server.dashboard import entry_words, rendering
+from cortex.server.dashboard import rendering
 from cortex.server.dashboard.request import PageRequest
-from cortex.server.dashboard.witness_states import read_witnesses
 from cortex.sessions.kept import kept_sessions, session_turns
-from cortex.trust.admission.actors import describe_admitter
+from cortex.settings import Settings
+from cortex.trust.admission.proposals import read_proposed
+from cortex.trust.admission.writers import describe_admitter
 from cortex.trust.ops.ledger import browse, ledger
-from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
+from cortex.trust.ops.ledger.browse import ChangeEntry, VoteEntry
+from cortex.trust.ops.ledger.checkpoints import CheckpointList, ListCheckpoints, SignedHead
 from cortex.trust.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
 from cortex.trust.ops.verification import offline_verifier, run_history
 from cortex.trust.ops.verification.run import VotesReport
-from cortex.trust.ops.verification.witnesses import LogName
+from cortex.trust.ops.verification.witnesses import LogName, list_witnesses
 from cortex.trust.ops.votes import history_and_proofs, log
 from cortex.trust.ops.votes.history_and_proofs import ProveVote
 from cortex.trust.ops.votes.log import VerifyVotes
+from cortex.trust.witnesses import client, cosignature
+from cortex.trust.witnesses.client import WitnessTarget
 
 logger = logging.getLogger("cortex.dashboard.ledger_page")
 
@@ -36,6 +43,43 @@ _CHECKPOINTS_SHOWN = 10
 _PUBLISH_SECONDS = 0.2
 _TASK = "verification"
 LOGS: tuple[LogName, ...] = ("transactions", "votes")
+
+_CHANGES = {
+    "origin": "started this log",
+    "fact": "stored",
+    "revise": "revised",
+    "retract": "retracted",
+    "restore": "brought back",
+    "settle": "resolved a conflict of",
+    "erase": "erased",
+    "rename": "renamed a project",
+    "import": "recorded an import",
+}
+# The phrases for setting a mark and for removing it.
+_MARKS = {
+    mark_entries.PIN: ("pinned", "unpinned"),
+    mark_entries.DECISION: ("reviewed", "undid the review of"),
+    mark_entries.PROPOSAL: ("suggested a decision on", "withdrew a suggestion on"),
+    mark_entries.UNDO_STEP: ("saved a step to undo a decision on", "undid a decision on"),
+    mark_entries.TEAM_LINK: ("linked a team file to", "unlinked a team file from"),
+    mark_entries.ADMITTED: ("admitted", "withdrew the admission of"),
+    mark_entries.POLICY_SET: ("required review of new facts", "stopped requiring review"),
+    mark_entries.FOLLOWED: ("began to follow a file", "stopped following a file"),
+    mark_entries.REPEATED: ("repeated", "repeated"),
+    mark_entries.MOVED: ("moved", "undid the move of"),
+    mark_entries.USER_ERASED: ("erased a user", "erased a user"),
+}
+_OTHER_MARK = ("set an internal mark", "removed an internal mark")
+_VOTES = {1: "voted for", -1: "voted against", 0: "withdrew a vote on"}
+_RESOLUTIONS = {1: "An admin resolved as true", -1: "An admin resolved as false", 0: "An admin reopened"}
+_EVENTS = {
+    "genesis": "The vote ledger was started",
+    "agent": "was registered",
+    "key": "had a signing key changed",
+    "admin": "The admin key was replaced",
+    "policy": "The voting rules were set",
+    "restored": "The vote ledger was restored from a backup",
+}
 
 
 class Fault(NamedTuple):
@@ -87,8 +131,8 @@ class LedgerPage:
             runs=await request.context.database.read(run_history.list_last_runs) if may else None,
             page=await request.call_listing(browse.list_changes, listing),
             checkpoint=next(iter(latest), None),
-            describe=entry_words.describe_change,
-            fold_user_entries=entry_words.fold_user_entries,
+            describe=_describe_change,
+            fold_user_entries=_fold_user_entries,
             name_actor=describe_admitter,
             may_prove=request.may(ledger.prove),
             is_copy=is_subscribed_project,
@@ -132,7 +176,7 @@ async def show_votes(request: PageRequest) -> Response:
         "ledger_votes.html",
         request=request,
         page=await request.call_listing(browse.list_vote_entries, listing),
-        describe=entry_words.describe_vote,
+        describe=_describe_vote,
         may_prove=request.may(history_and_proofs.prove),
     )
 
@@ -145,7 +189,7 @@ async def show_checkpoints(request: PageRequest) -> Response:
         request=request,
         signed=signed,
         larger_limit=min(10 * limit, limits.PAGE_MAX) if limit < limits.PAGE_MAX else None,
-        witnesses=await asyncio.to_thread(read_witnesses, request.context.settings, signed),
+        witnesses=await asyncio.to_thread(_read_witnesses, request.context.settings, signed),
     )
 
 
@@ -210,3 +254,80 @@ async def _run_verification(request: PageRequest, job: VerificationJob) -> None:
         job.fault = Fault("the verification failed", "the server's log has the details")
     finally:
         job.ended_at = request.context.now()
+
+
+# The phrases that say what a ledger entry records. Each follows the name of the actor.
+
+
+def _describe_change(entry: ChangeEntry) -> str:
+    if entry.mark is not None:
+        when_set, when_removed = _MARKS.get(entry.mark, _OTHER_MARK)
+        return when_set if entry.is_set else when_removed
+    fact = entry.subject and entry.subject.fact
+    if entry.kind == "fact" and fact and read_proposed(fact.meta):
+        return "proposed"
+    return _CHANGES.get(entry.kind, entry.kind)
+
+
+def _fold_user_entries(entries: list[ChangeEntry]) -> list[tuple[ChangeEntry, int]]:
+    """Return each entry with a count. Consecutive ones about users would read the same, so the first stands for all."""
+
+    def identify(entry: ChangeEntry) -> object:
+        is_of_user = entry.subject is not None and entry.subject.withheld == "user"
+        return (entry.actor, entry.api_key, _describe_change(entry)) if is_of_user else entry.idx
+
+    runs = [list(run) for _, run in groupby(entries, identify)]
+    return [(run[0], len(run)) for run in runs]
+
+
+def _describe_vote(entry: VoteEntry) -> str:
+    """Describe an entry of the vote ledger. One without an agent gets a complete sentence."""
+    if entry.kind == "trust":
+        return f"got the trust level {entry.value}"
+    if isinstance(entry.value, int):
+        return (_VOTES if entry.kind == "vote" else _RESOLUTIONS).get(entry.value, entry.kind)
+    return _EVENTS.get(entry.kind, entry.kind)
+
+
+@dataclass(frozen=True)
+class WitnessProgress:
+    """A witness's last checkpoint of one log, compared with the latest one here. Only a verification checks it."""
+
+    target: WitnessTarget
+    log: LogName
+    state: Literal["current", "behind", "different", "none", "unreadable"]
+    size: int = 0
+    error: str = ""
+
+
+def _read_witnesses(settings: Settings, signed: Mapping[LogName, CheckpointList]) -> list[WitnessProgress]:
+    """Read the state of each witness for each log. This blocks while it reads files and runs git."""
+    states = []
+    for target in list_witnesses(settings):
+        for log_name, listing in signed.items():
+            try:
+                states.append(_compare(target, log_name, listing.checkpoints))
+            except CortexError as error:
+                states.append(WitnessProgress(target, log_name, "unreadable", error=error.message))
+    return states
+
+
+def _compare(target: WitnessTarget, log: LogName, heads: list[SignedHead]) -> WitnessProgress:
+    own = [head for head in heads if head.origin == heads[0].origin]
+    note = _find_note(target, own) if own else None
+    if note is None:
+        return WitnessProgress(target, log, "none")
+    held = checkpoint.parse(note)[0]
+    if held.size > own[0].size or any(head.size == held.size and head.root != held.root.hex() for head in own):
+        return WitnessProgress(target, log, "different", held.size)
+    return WitnessProgress(target, log, "current" if held.size == own[0].size else "behind", held.size)
+
+
+def _find_note(target: WitnessTarget, heads: list[SignedHead]) -> str | None:
+    if target.vkey is None:
+        return client.read_last_note(target, heads[0].origin)
+    key = cosignature.parse_witness_vkey(target.vkey)
+    for head in heads:
+        if any((line.name, line.key_id) == (key.name, key.key_id) for line in checkpoint.parse(head.note)[1]):
+            return head.note
+    return None

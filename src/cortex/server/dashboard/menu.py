@@ -1,17 +1,21 @@
 """The navigation bar: the pages that the caller may see and that are in use, and the project switcher."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import replace
 
 from cortex.admin import health
 from cortex.dispatch.confinement import confine, hide_app_users
+from cortex.errors import CortexError
 from cortex.memory.ops.facts import browse, graph, read
+from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.ops.search import search
 from cortex.memory.ops.users.listing import has_users
 from cortex.ops.operation import Operation
 from cortex.parts import load_part
-from cortex.server.dashboard.connected import list_connected_projects
 from cortex.server.dashboard.rendering import build_link
 from cortex.server.dashboard.request import Menu, PageRequest
+from cortex.settings.connections import list_connections
 from cortex.sync.ops.cluster import conflicts, status
 from cortex.sync.state import hub_state
 from cortex.trust.ops.agents import agents
@@ -91,7 +95,7 @@ async def build_menu(request: PageRequest, current_path: str) -> Menu:
         return Menu(main, more)
     ctx = confine(hide_app_users(request.context))
     names = await browse.list_project_names(ctx, SWITCHER_PROJECTS_MAX + 1)
-    names = sorted({*names, *filter(ctx.reach.includes, await list_connected_projects(request))})
+    names = sorted({*names, *filter(ctx.reach.includes, await _list_connected_projects(request))})
     filters = {name: request.query.getlist(name) for name in request.query if name not in _RESET_BY_SWITCH}
 
     page = current_path.split("/")[1:] if section == "ledger" else [section]
@@ -108,3 +112,25 @@ async def build_menu(request: PageRequest, current_path: str) -> Menu:
         all_projects_link=link(None),
         has_unlisted_projects=len(names) > SWITCHER_PROJECTS_MAX,
     )
+
+
+def follow_connections(request: PageRequest) -> PageRequest:
+    """Make the selected project the caller's if it is in another place, so that ids are looked up there."""
+    ctx = request.context
+    if not (ctx.caller.grant.is_owner and ctx.settings.has_connections):
+        return request
+    request = replace(request, connections=list_connections(ctx.settings))
+    if request.project is None or request.find_connection(request.project) == request.connection:
+        return request
+    caller = replace(ctx.caller, project=request.project, folder=None, subfolder=None)
+    return replace(request, context=replace(ctx, caller=caller))
+
+
+async def _list_connected_projects(request: PageRequest) -> set[str]:
+    """List the projects for the switcher. Only the page's own server is asked which names match its patterns."""
+    names = {name for connection in request.connections for name in connection.projects if "*" not in name}
+    names.add(request.app.context.caller.project)
+    if request.connection is not None:
+        with suppress(CortexError):  # the page's own requests report the fault
+            names.update(project.name for project in (await request.call_cached(ListProjects())).projects)
+    return set(filter(request.find_connection, names))

@@ -1,26 +1,28 @@
 """The home page: this week's changes, the review queue, the use of facts, health, clients and the next briefing."""
 
+import asyncio
 from collections import Counter
 from datetime import timedelta
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from msgspec import structs
 from starlette.responses import Response
 
-from cortex.admin.health import ReadHealth
+from cortex.admin import backup_status, database_file
+from cortex.admin.health import Health, ReadHealth
 from cortex.base import limits, times
+from cortex.base.plurals import format_count
 from cortex.base.quoting import escape_tags
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_nearby
 from cortex.memory.gate.browsing import Sharing
 from cortex.memory.ops.anchor_states import check_facts, load_code_jobs
-from cortex.memory.ops.facts import summary
-from cortex.memory.ops.facts.browse import BrowseFacts
+from cortex.memory.ops.facts import browse
+from cortex.memory.ops.facts.browse import BrowseFacts, RecentChanges, UseExtremes
 from cortex.memory.ops.facts.day_counts import CountDays
 from cortex.memory.ops.facts.projects import ListProjects, ProjectSummary
 from cortex.memory.ops.facts.read import ListFacts
-from cortex.memory.ops.facts.summary import RecentChanges, UseExtremes
 from cortex.memory.ops.review.files import open_files
 from cortex.memory.ops.review.model import ListReview, ReviewQueue
 from cortex.memory.ops.search.hook_request import SelectHookFacts
@@ -29,12 +31,14 @@ from cortex.memory.recall.arranging import Arrangement
 from cortex.memory.recall.briefings import Briefing, build_briefing
 from cortex.memory.recall.rule_files import fit_rule_files
 from cortex.ops.operation import Instant, Operation, Request
-from cortex.server.dashboard import activity_page, fact_display, fact_use, health_panel, rendering
-from cortex.server.dashboard.panels import read_panel
-from cortex.server.dashboard.request import PageRequest
+from cortex.server.dashboard import activity_page, fact_use, rendering
+from cortex.server.dashboard.rendering import format_age
+from cortex.server.dashboard.request import PageRequest, read_panel
 from cortex.sessions.ops.activity.model import Activity, ListActivity
 from cortex.sessions.ops.activity.usage import FactUse
 from cortex.settings.project_detection import USER
+from cortex.trust.ops.people.api_keys import ReadKeyInfo
+from cortex.trust.ops.verification import run_history
 
 RECENT_FACTS = 6
 _RANKED_FACTS = 5
@@ -60,7 +64,7 @@ class ReadClients(Request[Activity], frozen=True, kw_only=True):
 async def show(request: PageRequest) -> Response:
     version = await _read_version(request)
     if request.connection is None:
-        listed = await _count_cached(request, summary.count_projects, BrowseFacts(all_projects=True), version)
+        listed = await _count_cached(request, browse.count_projects, BrowseFacts(all_projects=True), version)
     else:
         listed = await request.call_for_display(ListProjects())
     projects = [project for project in listed.projects if project.facts]
@@ -83,13 +87,13 @@ async def show(request: PageRequest) -> Response:
         totals=Counter({project.name: project.current_facts for project in projects if project.current_facts}),
         project=project,
         selected=selected,
-        recent=fact_display.hide_all_prompts(request, recent.facts),
+        recent=rendering.hide_all_prompts(request, recent.facts),
         sharing=await request.read_sharing(recent.facts),
         days=days,
         week=days[-_WEEK_DAYS:],
         changes=await read_panel(_count_changes(request, selected, days, version)) if projects else None,
         usage=await read_panel(_read_usage(request, selected, days[-_WEEK_DAYS])) if has_use else None,
-        health=await read_panel(health_panel.list_health(request, health)),
+        health=await read_panel(_list_health(request, health)),
         briefing=await read_panel(preview_briefing(request, project)) if projects else None,
         queue=await read_panel(_count_waiting(request, selected, version)) if projects else None,
         activity=await read_panel(_read_clients(request)),
@@ -125,7 +129,7 @@ async def _count_changes(request: PageRequest, project: str | None, days: list[s
         since=Instant(f"{days[0]}T00:00:00Z"),
         changed_since=Instant(f"{days[-_WEEK_DAYS]}T00:00:00Z"),
     )
-    changes: RecentChanges = await _count_cached(request, summary.count_changes, query, version)
+    changes: RecentChanges = await _count_cached(request, browse.count_changes, query, version)
     return changes
 
 
@@ -133,9 +137,9 @@ async def _read_usage(request: PageRequest, project: str | None, week_start: str
     use = await fact_use.read_use(request)
     ranked = [fact_id for fact_id, _ in use.recipients.most_common()]
     query = BrowseFacts(project=project, all_projects=project is None, received=ranked, limit=_RANKED_FACTS)
-    extremes = await request.call_listing(summary.find_use_extremes, query)
-    most = fact_display.hide_all_prompts(request, extremes.most)
-    never = fact_display.hide_all_prompts(request, extremes.never)
+    extremes = await request.call_listing(browse.find_use_extremes, query)
+    most = rendering.hide_all_prompts(request, extremes.most)
+    never = rendering.hide_all_prompts(request, extremes.never)
     sharing = await request.read_sharing([*most, *never])
     sessions = sum(project in (None, name) and last_at >= week_start for name, last_at in use.sessions)
     return UsePanel(use, structs.replace(extremes, most=most, never=never), sharing, sessions)
@@ -176,7 +180,7 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
     anchors.states = await check_facts(ctx, [*anchors.nearby, *selected.facts])
     briefing = build_briefing(
         anchors.attach_states(
-            fact_display.hide_all_prompts(request, anchors.add_nearby(selected.facts, frozenset(selected.unvouched)))
+            rendering.hide_all_prompts(request, anchors.add_nearby(selected.facts, frozenset(selected.unvouched)))
         ),
         max_tokens=budget,
         now=ctx.now(),
@@ -188,3 +192,66 @@ async def preview_briefing(request: PageRequest, project: str) -> Briefing:
         unread=selected.unread,
     )
     return structs.replace(briefing, text=escape_tags(briefing.text))
+
+
+class HealthLine(NamedTuple):
+    """The state of one thing. `unknown` means that it was never checked or is not in use."""
+
+    name: str
+    state: Literal["ok", "degraded", "failed", "unknown"]
+    summary: str
+    detail: str
+
+
+async def _list_health(request: PageRequest, health: Health) -> list[HealthLine]:
+    lines = [await _check_ledger(request, health)]
+    # Backups hold all projects, so they are only for callers who may read the database's status.
+    if request.may(database_file.status):
+        lines.append(await _check_backups(request))
+    return [*lines, await _check_subscriptions(request)]
+
+
+async def _check_ledger(request: PageRequest, health: Health) -> HealthLine:
+    check = next(check for check in health.checks if check.name == "ledger")
+    if check.status != "ok":
+        return HealthLine("Ledger", "failed", "needs attention", f"{check.found.capitalize()}.")
+    # A verification of only the votes, or without the texts, says too little about the facts.
+    run = await request.context.database.read(
+        lambda tx: next(run_history.iter_complete_runs(tx, "transactions", full=False), None)
+    )
+    if run is None:
+        return HealthLine("Ledger", "unknown", "not verified yet", "`cortex ledger verify` checks the whole history.")
+    last = f"The last complete verification, {format_age(run.at, request.context.now())},"
+    if not run.ok:
+        return HealthLine("Ledger", "failed", "needs attention", f"{last} found something wrong.")
+    return HealthLine("Ledger", "ok", "verified", f"{last} found nothing wrong.")
+
+
+async def _check_backups(request: PageRequest) -> HealthLine:
+    settings = request.context.settings
+    status = await asyncio.to_thread(backup_status.read_backup_status, settings)
+    if status is None:
+        return HealthLine("Backups", "unknown", "none recorded", "`cortex backup FOLDER` makes one and records it.")
+    last = f"Last success: {format_age(status.succeeded_at, request.context.now())}."
+    if status.error:
+        return HealthLine("Backups", "failed", "failed", f"{last} The last attempt failed: {status.error}")
+    if backup_status.advise_on_backups(settings, status):
+        return HealthLine("Backups", "degraded", "overdue", f"{last} Run `cortex backup`.")
+    if status.succeeded_at is None:
+        return HealthLine("Backups", "unknown", "running", "The first backup has not finished yet.")
+    return HealthLine("Backups", "ok", "succeeded", last)
+
+
+async def _check_subscriptions(request: PageRequest) -> HealthLine:
+    states = (await request.call_cached(ReadKeyInfo())).subscriptions
+    if not states:
+        return HealthLine(
+            "Subscriptions", "unknown", "none", "`cortex project subscribe` copies another team's project."
+        )
+    if failing := [f"{state.name}: {state.error}" for state in states if state.error]:
+        return HealthLine("Subscriptions", "failed", "failing", "; ".join(failing))
+    if old := [state.name for state in states if state.is_old(request.context.now())]:
+        return HealthLine("Subscriptions", "degraded", "out of date", f"Not refreshed for a day: {', '.join(old)}.")
+    return HealthLine(
+        "Subscriptions", "ok", "up to date", f"{format_count(len(states), 'project')} refreshed within a day."
+    )

@@ -15,12 +15,19 @@ from starlette.responses import HTMLResponse
 
 from cortex.base import ids, times
 from cortex.base.plurals import format_count
+from cortex.documents.stored import team
 from cortex.errors import CortexError
 from cortex.memory.anchors.stored import summarize_records
+from cortex.memory.facts import lookup
+from cortex.memory.gate import scopes
 from cortex.memory.gate.browsing import find_file, locate_in_file
+from cortex.memory.model import Fact
 from cortex.ops.agent_names import find_holder_name
-from cortex.server.dashboard import fact_display, markdown
+from cortex.server.dashboard import markdown
 from cortex.server.dashboard.invisible import list_unseen, reveal_invisible
+from cortex.server.dashboard.request import PageRequest
+from cortex.sessions.kept import kept_sessions, session_turns, turns
+from cortex.sessions.ops.activity.model import ToldFact
 
 _CODE = re.compile(r"`([^`]+)`")
 _ID = re.compile(r"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})")
@@ -128,10 +135,10 @@ def create_environment() -> Environment:
         "counted": format_count,
         "split_fact": markdown.split_fact,
         "headings": markdown.format_headings,
-        "author": fact_display.name_author,
+        "author": _name_author,
         "file": find_file,
         "place": locate_in_file,
-        "scope": fact_display.describe_scope,
+        "scope": _describe_scope,
         "markdown": markdown.render_markdown,
         "preview": markdown.render_preview,
         "unseen": list_unseen,
@@ -141,8 +148,8 @@ def create_environment() -> Environment:
     }
     env.filters["json"] = lambda value: msgspec.json.encode(value).decode()
     env.tests["error"] = lambda value: isinstance(value, CortexError)
-    env.tests["turn"] = fact_display.is_turn
-    env.tests["revised"] = fact_display.is_revised
+    env.tests["turn"] = is_turn
+    env.tests["revised"] = _is_revised
     env.globals |= {"link": build_link, "asset": build_asset_link, "with_ids": split_ids}
     return env
 
@@ -152,3 +159,49 @@ _templates = cache(create_environment)
 
 def render_page(template: str, http_status: int = 200, **values: object) -> HTMLResponse:
     return HTMLResponse(_templates().get_template(template).render(now=times.now(), **values), http_status)
+
+
+# The author, scope and text of a fact on every page. A server hides the prompts in the text.
+
+
+def _name_author(fact: Fact) -> str:
+    """Return the author as lists name them. Only a list's `actor` credits git, because ballots need the ledger's."""
+    author = team.find_author(fact.content, fact.meta)
+    if labels := lookup.read_publisher_labels(fact.project, fact.meta):
+        return f"{author or labels.get('author')} via subscription"
+    return author or fact.actor
+
+
+def _is_revised(fact: Fact, now: str) -> bool:
+    """Check whether a fact changed after its date. Turns, imports and replacements add revisions that do not count."""
+    if fact.revision == 1 or (fact.valid_until is not None and fact.valid_until <= now):
+        return False
+    return not kept_sessions.is_saved_session(fact.type, fact.key) and find_file(fact) is None
+
+
+def is_turn(fact: Fact) -> bool:
+    return fact.type == turns.TYPE
+
+
+def _describe_scope(fact: Fact) -> str:
+    return scopes.describe_scope(fact) or "applies everywhere"
+
+
+def hide_prompts[F: Fact](request: PageRequest, fact: F) -> F:
+    """Remove the user's words from a saved session on a server. Those from other machines may have some."""
+    return fact if request.is_local else session_turns.hide_prompts(fact)
+
+
+def hide_all_prompts[F: Fact](request: PageRequest, facts: list[F]) -> list[F]:
+    return [hide_prompts(request, fact) for fact in facts]
+
+
+def read_told_text(request: PageRequest, fact: ToldFact) -> str:
+    """Do the same for a fact from the activity record, which has no fact key."""
+    if request.is_local or fact.type != kept_sessions.TYPE:
+        return fact.content
+    return kept_sessions.hide_prompts(fact.content)
+
+
+def read_session_title(request: PageRequest, episode: ToldFact | None) -> str:
+    return "" if episode is None else kept_sessions.read_title(read_told_text(request, episode))

@@ -1,10 +1,14 @@
 """The authenticated request that page handlers receive."""
 
-from collections.abc import Callable, Mapping, Sequence
+import logging
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
 
+import msgspec
+from cachetools import LRUCache
 from msgspec import Struct
 from starlette.datastructures import QueryParams
 from starlette.requests import Request as HttpRequest
@@ -15,19 +19,18 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.base.user_projects import is_user_project
 from cortex.dispatch.confinement import hide_app_users
 from cortex.dispatch.invoke import PartialRead, invoke, is_permitted, permit, require_operation
-from cortex.errors import CortexError, Forbidden, Invalid, TooLarge
+from cortex.errors import CortexError, Forbidden, Internal, Invalid, TooLarge
 from cortex.memory.gate.browsing import Sharing
 from cortex.memory.model import Fact
 from cortex.memory.ops.facts import browse
 from cortex.memory.ops.facts.day_counts import CountDays
 from cortex.memory.ops.facts.projects import ListProjects
 from cortex.memory.ops.users.listing import has_users
-from cortex.ops.context import Context
+from cortex.ops.context import Caller, Context
 from cortex.ops.fields import FilteredRequest
-from cortex.ops.operation import Operation, Request
+from cortex.ops.operation import Operation, Request, encode_custom
 from cortex.ops.permissions import Permissions
 from cortex.server.dashboard.notices import NoticeStore
-from cortex.server.dashboard.slow_query_cache import SlowQueryCache
 from cortex.settings.connections import Connection
 
 FORM_BYTES_MAX = 64 << 10
@@ -38,6 +41,41 @@ _NUMBER_DIGITS_MAX = 15
 
 # Writes a fact to the team files of the clone in which `cortex ui` runs, and returns notes for the user.
 TeamSharer = Callable[[str], list[str]]
+
+REUSE_FACTOR = 30
+ENTRIES_MAX = 200
+# Results go stale even without a commit, because facts expire and cited code changes.
+UNCHANGED_SECONDS = 60
+
+logger = logging.getLogger("cortex.dashboard")
+
+
+class SlowQueryCache:
+    """A cache that keeps a result for REUSE_FACTOR times its computation time. Use it on one event loop."""
+
+    def __init__(self) -> None:
+        # Maps a request and the caller's access to the expiry, result, creation time and data version.
+        self._entries: LRUCache[tuple[Any, ...], tuple[float, Any, float, object]] = LRUCache(ENTRIES_MAX)
+
+    async def answer[R: Struct](
+        self, caller: Caller, request: Request[R], ask: Callable[[Request[R]], Awaitable[R]], version: object = None
+    ) -> R:
+        """Return the result of `ask`, or a recent result for a caller with the same rights.
+
+        If `version` is passed and has not changed, a result is reused for up to UNCHANGED_SECONDS.
+        """
+        grant = caller.grant
+        encoded = msgspec.msgpack.encode(request, enc_hook=encode_custom)
+        key = (type(request), encoded, caller.project, grant.scope, grant.reach)
+        until, result, made_at, made_from = self._entries.get(key, (0.0, None, 0.0, None))
+        started = time.monotonic()
+        is_unchanged = version is not None and version == made_from and started < made_at + UNCHANGED_SECONDS
+        if started >= until and not is_unchanged:
+            result = await ask(request)
+            now = time.monotonic()
+            self._entries[key] = now + REUSE_FACTOR * (now - started), result, now, version
+        answer: R = result
+        return answer
 
 
 class Menu(NamedTuple):
@@ -191,3 +229,14 @@ def read_theme(request: HttpRequest) -> str:
     """Return the chosen theme, "light" or "dark", or "" to follow the system setting."""
     chosen = request.cookies.get("theme", "")
     return chosen if chosen in {"light", "dark"} else ""
+
+
+async def read_panel[T](reading: Awaitable[T]) -> T | CortexError:
+    """Return a panel's content or its error, so that the other panels still load if the database is damaged."""
+    try:
+        return await reading
+    except CortexError as error:
+        return error
+    except Exception:  # logged and shown in the panel, so that the rest of the page still loads
+        logger.exception("a panel of a page failed")
+        return Internal("this part of the page failed", "the server's log has the details")

@@ -1,8 +1,10 @@
 """The review queue page. It shows up to ten items of one kind, with buttons and keyboard shortcuts."""
 
+import re
 from dataclasses import dataclass
+from difflib import SequenceMatcher
 from itertools import takewhile
-from typing import Any
+from typing import Any, Literal
 
 from msgspec import structs
 from starlette.responses import JSONResponse, Response
@@ -23,7 +25,7 @@ from cortex.memory.ops.review.model import (
     UndoReview,
 )
 from cortex.memory.review.cases import KINDS
-from cortex.server.dashboard import fact_display, forms, rendering, word_diff
+from cortex.server.dashboard import forms, rendering
 from cortex.server.dashboard.invisible import reveal_invisible
 from cortex.server.dashboard.notices import ActionFailure, ActionNotice
 from cortex.server.dashboard.request import PageRequest
@@ -32,6 +34,15 @@ from cortex.trust.ops.votes.fact_votes import FactVotes, ReadVotes
 
 _OFFSET_DIGITS_MAX = 6
 _VOTES_SHOWN = 10
+
+# Matching takes quadratic time. Beyond this many tokens between the first and the last change, all count as changed.
+COMPARED_TOKENS_MAX = 1_000
+_CONTEXT_TOKENS = 40
+# Below this share of common words, the matches are accidents that would only break up both texts.
+_SIMILARITY_MIN = 0.4
+_TOKEN = re.compile(r"\s+|\S+")
+
+Piece = tuple[Literal["same", "removed", "added", "omitted"], str]
 
 
 @dataclass(frozen=True)
@@ -76,7 +87,7 @@ async def show(request: PageRequest, fault: CortexError | None = None) -> Respon
         page=page,
         sharing=await request.read_sharing([entry.fact for item in page.items for entry in item.facts]),
         votes=await _read_votes(request, page),
-        compare_words=word_diff.compare_words,
+        compare_words=compare_words,
         may_act=request.may(deciding.decide),
         notice=forms.pop_notice(request),
         fault=fault,
@@ -152,7 +163,7 @@ async def _read_items(request: PageRequest, kinds: tuple[ReviewKind, ...], offse
 
 
 def _hide_prompts(request: PageRequest, item: ReviewItem) -> ReviewItem:
-    facts = [structs.replace(entry, fact=fact_display.hide_prompts(request, entry.fact)) for entry in item.facts]
+    facts = [structs.replace(entry, fact=rendering.hide_prompts(request, entry.fact)) for entry in item.facts]
     return structs.replace(item, facts=facts)
 
 
@@ -202,3 +213,50 @@ def _build_json_reply(outcome: ReviewOutcome, notice: ActionNotice) -> dict[str,
             for one in outcome.outcomes
         ],
     }
+
+
+def compare_words(old: str, new: str) -> list[Piece]:
+    """Return every changed word, with some of the unchanged text around it."""
+    before = _TOKEN.findall(old)
+    after = _TOKEN.findall(new)
+    start = _count_common(before, after)
+    end = _count_common(before[start:][::-1], after[start:][::-1])
+    pieces = [
+        *_shorten_unchanged(before[:start]),
+        *_compare_middle(before[start : len(before) - end], after[start : len(after) - end]),
+        *_shorten_unchanged(before[len(before) - end :]),
+    ]
+    return [piece for piece in pieces if piece[1]]
+
+
+def _count_common(before: list[str], after: list[str]) -> int:
+    differences = (place for place, (old, new) in enumerate(zip(before, after, strict=False)) if old != new)
+    return next(differences, min(len(before), len(after)))
+
+
+def _compare_middle(before: list[str], after: list[str]) -> list[Piece]:
+    replacement: list[Piece] = [("removed", "".join(before)), ("added", "".join(after))]
+    if max(len(before), len(after)) > COMPARED_TOKENS_MAX:
+        return replacement
+    # As junk, a space matches only next to a matching word.
+    matcher = SequenceMatcher(str.isspace, before, after)
+    if matcher.ratio() < _SIMILARITY_MIN:
+        return replacement
+    pieces: list[Piece] = []
+    for change, old_start, old_end, new_start, new_end in matcher.get_opcodes():
+        if change == "equal":
+            pieces += _shorten_unchanged(before[old_start:old_end])
+        else:
+            pieces += [("removed", "".join(before[old_start:old_end])), ("added", "".join(after[new_start:new_end]))]
+    return pieces
+
+
+def _shorten_unchanged(tokens: list[str]) -> list[Piece]:
+    if len(tokens) <= 3 * _CONTEXT_TOKENS:
+        return [("same", "".join(tokens))]
+    omitted = sum(not token.isspace() for token in tokens[_CONTEXT_TOKENS:-_CONTEXT_TOKENS])
+    return [
+        ("same", "".join(tokens[:_CONTEXT_TOKENS])),
+        ("omitted", format_count(omitted, "unchanged word")),
+        ("same", "".join(tokens[-_CONTEXT_TOKENS:])),
+    ]

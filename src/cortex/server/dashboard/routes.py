@@ -18,12 +18,9 @@ from cortex.parts import PartSlot
 from cortex.server.dashboard import (
     activity_page,
     agent_pages,
-    cluster_pages,
-    connected,
     fact_list_page,
     fact_page,
     graph_page,
-    key_page,
     ledger_page,
     menu,
     overview_page,
@@ -41,6 +38,7 @@ from cortex.server.dashboard.request import (
     FACT_FORM_BYTES_MAX,
     FORM_BYTES_MAX,
     PageRequest,
+    SlowQueryCache,
     TeamSharer,
     check_origin,
     read_form,
@@ -48,7 +46,6 @@ from cortex.server.dashboard.request import (
     separate_app_users,
 )
 from cortex.server.dashboard.site import Site
-from cortex.server.dashboard.slow_query_cache import SlowQueryCache
 from cortex.server.request_info import request_info
 
 PageHandler = Callable[[PageRequest], Awaitable[Response]]
@@ -96,12 +93,12 @@ class DashboardRoutes(Site):
             ("GET", "/code/{workspace}", partial(_serve_code_page, "GET")),
             ("GET", "/code/{workspace}/{page}", partial(_serve_code_page, "GET")),
             ("POST", "/code/{workspace}/{page}", partial(_serve_code_page, "POST")),
-            ("GET", "/cluster", cluster_pages.show_cluster),
-            ("GET", "/conflicts", cluster_pages.show_conflicts),
-            ("POST", "/conflicts", cluster_pages.settle_conflict),
-            ("GET", "/keys", key_page.show),
-            ("POST", "/keys", key_page.create),
-            ("POST", "/keys/revoke", key_page.revoke),
+            ("GET", "/cluster", server_page.show_cluster),
+            ("GET", "/conflicts", server_page.show_conflicts),
+            ("POST", "/conflicts", server_page.settle_conflict),
+            ("GET", "/keys", people_page.show_keys),
+            ("POST", "/keys", people_page.create),
+            ("POST", "/keys/revoke", people_page.revoke),
             ("GET", "/users", user_page.show),
             ("POST", "/users", user_page.act),
             ("GET", "/people", people_page.show),
@@ -138,7 +135,7 @@ class DashboardRoutes(Site):
                 notices=self._notices,
                 share_with_team=self._share_with_team,
             )
-            page_request = await separate_app_users(connected.follow_connections(page_request))
+            page_request = await separate_app_users(menu.follow_connections(page_request))
             page_request = replace(page_request, menu=await menu.build_menu(page_request, request.url.path))
             request.state.page_request = page_request
             answer = await page(page_request)

@@ -17,7 +17,7 @@ from cortex.memory.ops.facts.browse import BrowseFacts, browse_facts
 from cortex.memory.ops.facts.day_counts import CountDays, DayCount
 from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.ops.search.search import SearchFacts
-from cortex.server.dashboard import fact_display, rendering
+from cortex.server.dashboard import rendering
 from cortex.server.dashboard.charts import TimeScale
 from cortex.server.dashboard.fact_filters import read_position
 from cortex.server.dashboard.forms import parse_meta, split_words
@@ -140,7 +140,7 @@ async def _list_facts(request: PageRequest, filters: dict[str, Any]) -> Listing:
 
 
 def _hide_prompts(request: PageRequest, row: Excerpt) -> Excerpt:
-    fact = fact_display.hide_prompts(request, row.fact)
+    fact = rendering.hide_prompts(request, row.fact)
     return row if fact is row.fact else Excerpt(fact, row.words, row.later)
 
 

@@ -21,9 +21,8 @@ from pydantic import AnyUrl
 from starlette.requests import Request
 
 from cortex.errors import Forbidden
-from cortex.server.oauth.access import choose_scope, list_included_scopes
 from cortex.server.oauth.clients import ClientDirectory
-from cortex.server.oauth.granting import Consent, Grantor
+from cortex.server.oauth.granting import Consent, Grantor, choose_scope, list_included_scopes
 
 # The time for consenting and signing in at the provider.
 SIGN_IN_SECONDS = 900

@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import asynccontextmanager
 from typing import Literal, cast
 
@@ -13,15 +13,15 @@ from msgspec import Struct, structs
 from cortex.base import limits, times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Forbidden, Unavailable
+from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.context import Context
-from cortex.ops.permissions import Permissions, Scope
-from cortex.server.oauth.access import decide_access, limit_scope, list_included_scopes
+from cortex.ops.permissions import SCOPES, Permissions, Scope
 from cortex.server.oauth.provider import PROVIDER_SECONDS, Identity, IdentityProvider
 from cortex.server.oauth.sealing import Sealer
-from cortex.settings.access_rules import parse_rule
+from cortex.settings.access_rules import AccessRule, parse_rule
 from cortex.trust.access import grants, offline_access
 from cortex.trust.access.api_key_records import VALID
-from cortex.trust.access.grants import GrantAccess, OAuthGrant
+from cortex.trust.access.grants import GrantAccess, OAuthGrant, logger
 from cortex.trust.ops.people.api_keys import hash_secret
 
 CODE_SECONDS = 300
@@ -38,6 +38,8 @@ _PREFIX = "ctx_"
 _FAMILY_CHARS = 24
 
 _DASHBOARD_ID = ""
+
+LOGGED_GROUPS_MAX = 20
 
 
 class Consent(Struct, frozen=True, array_like=True):
@@ -68,7 +70,7 @@ class Grantor:
         self._rules = [parse_rule(rule) for rule in settings.oidc_rules]
 
     async def grant_to_person(self, person: Identity, consent: Consent) -> OAuthGrant:
-        access = decide_access(self._rules, person, consent.scope, consent.project)
+        access = _decide_access(self._rules, person, consent.scope, consent.project)
         if person.state is None:
             grants.logger.warning("the provider sent no refresh token, so this sign-in cannot be refreshed")
         if person.has_offline_access:
@@ -86,7 +88,7 @@ class Grantor:
         if consent.project is not None:
             key.check_project(consent.project)
         projects = None if key.projects is None else list(key.projects)
-        access = GrantAccess(str(key.key_name), limit_scope(key.scope, consent.scope), projects)
+        access = GrantAccess(str(key.key_name), _limit_scope(key.scope, consent.scope), projects)
         return await self._insert(structs.replace(self._draft_grant(consent), parent_key=key.key), lambda tx: access)
 
     async def find(self, by: Literal["family", "token"], token: str) -> OAuthGrant | None:
@@ -192,7 +194,7 @@ class Grantor:
             ends_at=times.add_seconds(grant.checked_at, seconds=lifetime),
         )
         allowed = cast("Scope", query_value(tx, "SELECT scope FROM api_key WHERE id = ?", (grant.id,)))
-        scope = limit_scope(scope, allowed)
+        scope = _limit_scope(scope, allowed)
         access_token = _PREFIX + self.sealer.derive_secret(f"{scope} access", refresh_token)
         remaining = times.parse(self._save_token(tx, grant, access_token, scope)) - times.parse(self._context.now())
         return OAuthToken(
@@ -216,7 +218,7 @@ class Grantor:
         def apply(tx: Tx, grant: OAuthGrant) -> T:
             now = self._context.now()
             if person is not None:
-                access = decide_access(self._rules, person, grant.scope_limit, grant.project)
+                access = _decide_access(self._rules, person, grant.scope_limit, grant.project)
                 grants.update_access(tx, grant, self._save_person(tx, person, access))
                 grant = grants.update_grant(tx, grant, provider_state=self._seal_state(person.state))
             elif not query_value(tx, f"SELECT 1 FROM api_key WHERE id = ? AND {VALID}", (grant.parent_key, now)):
@@ -285,3 +287,73 @@ class Grantor:
             yield leased
         finally:
             await self._context.database.write(lambda tx: tx.execute(release, lease).fetchall())
+
+
+class ProjectRefused(Forbidden):
+    """The person may sign in, but not with the default project that they chose."""
+
+
+def choose_scope(requested: Iterable[str]) -> Scope:
+    """Return the highest of Cortex's scopes in an OAuth request, or the default."""
+    names = set(requested)
+    return next((scope for scope in reversed(SCOPES) if scope in names), "write")
+
+
+def _limit_scope(*scopes: Scope) -> Scope:
+    return min(scopes, key=SCOPES.index)
+
+
+def list_included_scopes(scope: Scope) -> list[str]:
+    return list(SCOPES[: SCOPES.index(scope) + 1])
+
+
+def _decide_access(rules: list[AccessRule], person: Identity, scope_limit: Scope, project: str | None) -> GrantAccess:
+    """Return the person's highest scope in `project`, or in any, with all projects in which they have that scope.
+
+    The projects of weaker rules are read-only, because the grant's scope would widen those rules. Raises Forbidden.
+    """
+    matching = [rule for rule in rules if _matches(rule, person)]
+    covering = [rule for rule in matching if project is None or ProjectAccess(tuple(rule.projects)).includes(project)]
+    missing = _describe_missing_claims(rules, person)
+    if missing and not person.has_id_token:
+        cause = f"the provider sent no new ID token, and its userinfo has {missing}"
+        if not covering:
+            raise Forbidden(f"cannot confirm the access of {person.name}: {cause}")
+        logger.warning("some rules cannot be checked", extra={"person": person.name, "reason": cause})
+    if not matching:
+        logger.warning("no rule matches", extra={"person": person.name, "groups": person.groups[:LOGGED_GROUPS_MAX]})
+        cause = f" (the provider sent {missing})" if missing else ""
+        raise Forbidden(f"{person.name} matches no access rule{cause}", "ask the server's admin to check oidc.rules")
+    if not covering:
+        allowed = ", ".join(_list_projects(matching))
+        raise ProjectRefused(f"{person.name} has no access to the project {project!r}", f"choose from {allowed}")
+    scope = _limit_scope(scope_limit, choose_scope(rule.scope for rule in covering))
+    projects = _list_projects(rule for rule in matching if scope in list_included_scopes(rule.scope))
+    if "*" in projects:
+        return GrantAccess(person.name, scope, None)
+    with_scope = ProjectAccess(tuple(projects))
+    read_projects = tuple(pattern for pattern in _list_projects(matching) if not with_scope.includes(pattern))
+    return GrantAccess(person.name, scope, projects, read_projects)
+
+
+def _matches(rule: AccessRule, person: Identity) -> bool:
+    if rule.kind == "group":
+        return rule.name in person.groups
+    if person.email is None:
+        return False
+    if rule.kind == "email":
+        return rule.name.lower() == person.email
+    return person.email.endswith(f"@{rule.name.lower()}")
+
+
+def _list_projects(rules: Iterable[AccessRule]) -> list[str]:
+    return sorted({project for rule in rules for project in rule.projects})
+
+
+def _describe_missing_claims(rules: list[AccessRule], person: Identity) -> str:
+    missing = []
+    if not person.groups and any(rule.kind == "group" for rule in rules):
+        missing.append("no groups")
+    if person.email is None and any(rule.kind != "group" for rule in rules):
+        missing.append("no verified email address")
+    return " and ".join(missing)

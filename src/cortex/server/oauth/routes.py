@@ -32,9 +32,8 @@ from cortex.server.oauth.authorization import (
     to_description,
 )
 from cortex.server.oauth.clients import ClientDirectory, is_normalized
-from cortex.server.oauth.dashboard_login import PersonLogin
 from cortex.server.oauth.granting import Grantor
-from cortex.server.oauth.pages import SignInPages, append_query, record_refusal, render_refusal
+from cortex.server.oauth.pages import PersonLogin, SignInPages, append_query, record_refusal, render_refusal
 from cortex.server.problems import get_http_status
 from cortex.server.request_info import CLIENT_LEFT
 

@@ -8,8 +8,7 @@ from opentelemetry import propagate, trace
 from opentelemetry.trace import Link, Span, SpanKind, StatusCode, Tracer
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from cortex.server.headers import decode_headers
-from cortex.server.request_info import request_info
+from cortex.server.request_info import decode_headers, request_info
 
 
 class TracerSpans:

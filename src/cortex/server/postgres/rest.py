@@ -18,11 +18,10 @@ from cortex.postgres.operations import ALL_USERS_REQUESTS, KEY_REQUESTS, is_supp
 from cortex.postgres.store import PostgresStore, admit_caller
 from cortex.server import problems
 from cortex.server.authentication import create_caller
-from cortex.server.headers import AGENT, FOR_MODEL, read_project
 from cortex.server.http1 import READING
 from cortex.server.overload import REST_REFUSAL
 from cortex.server.postgres.admission import Lookups, OverloadError, RequestQueue
-from cortex.server.request_info import request_info
+from cortex.server.request_info import AGENT, FOR_MODEL, read_project, request_info
 from cortex.server.rest import bodies, responses
 from cortex.server.rest.app import RestBase, add_revision_condition, build_options_response
 from cortex.server.rest.responses import EncodedResponse

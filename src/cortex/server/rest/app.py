@@ -2,41 +2,51 @@
 
 import asyncio
 import logging
+import re
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from msgspec import Struct
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from cortex.admin.edge import ReadEdgeHealth, ReadEdgeMetrics
 from cortex.app import App
+from cortex.base.user_projects import is_user_project
+from cortex.db.connect import Tx
+from cortex.db.database import Database
 from cortex.dispatch.catalog import MEMORY_OPERATIONS, load_operations
 from cortex.dispatch.confinement import confine
 from cortex.dispatch.idempotency import IdempotentRequests
 from cortex.dispatch.invoke import invoke, permit
 from cortex.errors import CortexError, Internal, NotFound, RevisionConflict, Unavailable
+from cortex.ledger import heads
+from cortex.ledger.findings import UNFORESEEN
+from cortex.memory.model import Fact
 from cortex.memory.ops.facts.write import StoreFact
-from cortex.memory.ops.search.search import depends_only_on_cached_result
+from cortex.memory.ops.search.hook_request import SelectHookFacts
+from cortex.memory.ops.search.search import SearchResult, depends_only_on_cached_result
 from cortex.memory.ops.users.requests import SearchUser
+from cortex.memory.prompts.hook_query import HookFacts
+from cortex.memory.recall.briefings import Briefing, Recalled
 from cortex.ops.consistency import is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.operation import Request
 from cortex.server import problems
 from cortex.server.authentication import Authenticator
 from cortex.server.body_budget import replay_first
-from cortex.server.headers import check_protocol, decode_headers
 from cortex.server.http1 import LEFT, READING
 from cortex.server.overload import REST_REFUSAL, SEARCHES
 from cortex.server.problems import HttpError
-from cortex.server.request_info import CLIENT_LEFT, request_info
-from cortex.server.rest import bodies, file_requests, ledger_heads, responses
-from cortex.server.rest.deadlines import Deadlines
+from cortex.server.request_info import CLIENT_LEFT, FOR_MODEL, HEADS, HOOK, check_protocol, decode_headers, request_info
+from cortex.server.rest import bodies, file_requests, responses
 from cortex.server.rest.response_cache import ResponseCache
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import BY_QUERY, HttpRoute, RouteTable, build_routes
-from cortex.server.rest.sent_replies import describe_reply
+from cortex.sessions.activity.events import CORRECTION_TOOL, EventKind, FactRef, RecordedEvent, SentReply
+from cortex.trust.ops.ledger.growth import list_heads
 from cortex.trust.ops.people.api_keys import ListKeys
 from cortex.trust.ops.people.people import ListPeople
 
@@ -54,6 +64,10 @@ _NEVER_REFUSED = frozenset({ListKeys, ListPeople, ReadEdgeHealth, ReadEdgeMetric
 _EMBEDDING = frozenset({*SEARCHES, StoreFact})
 
 logger = logging.getLogger("cortex.rest.rest")
+
+HEADS_REQUESTED = (HEADS.encode(), b"1")
+
+_HOOK_HEADER = re.compile(r"([a-z0-9-]{1,64})(?: ([0-9a-f]{8}))?")
 
 
 class RestBase(ABC):
@@ -138,8 +152,8 @@ class Rest(RestBase):
         return SyncRoute()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if ledger_heads.REQUESTED in scope["headers"]:
-            send = ledger_heads.add_heads(self._database, scope, send)
+        if HEADS_REQUESTED in scope["headers"]:
+            send = _add_heads(self._database, scope, send)
         cached = None
         first = await receive() if self._response_cache.needs_body(scope) else {}
         if not first.get("more_body"):
@@ -211,7 +225,7 @@ class Rest(RestBase):
             reply = responses.encode_get_response(route.form, scope["path"], scope["query_string"], headers, answer)
         else:
             reply = responses.encode_write_response(route.form, answer)
-        sent = None if method == "HEAD" else describe_reply(context, headers, request, answer)
+        sent = None if method == "HEAD" else _describe_reply(context, headers, request, answer)
         if sent is not None and context.sent is not None:
             context.sent.add(sent, context.now())
         if route.operation.effect == "read" and method != "HEAD" and not is_linearizable(request):
@@ -278,3 +292,114 @@ def _make_deadline_error(deadline_ms: int) -> CortexError:
         "request less at once; a write may still have succeeded, so check before you send it again",
         retry_after_ms=1_000,
     )
+
+
+# Request deadlines. All requests have the same time limit and so expire in order, which needs only one timer.
+
+
+class Deadlines:
+    """A timer that cancels tasks that run for too long. Use it on one event loop."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._ends: dict[asyncio.Task[Any], float] = {}
+        self._over: set[asyncio.Task[Any]] = set()
+        self._timer: asyncio.TimerHandle | None = None
+
+    def begin(self) -> asyncio.Task[Any]:
+        loop = asyncio.get_running_loop()
+        task = asyncio.current_task(loop)
+        assert task is not None, "a request is answered by a task"
+        self._ends[task] = end = loop.time() + self._seconds
+        if self._timer is None:
+            self._timer = loop.call_at(end, self._cancel_expired, loop)
+        return task
+
+    def finish(self, task: asyncio.Task[Any] | None) -> None:
+        if task is not None:
+            self._ends.pop(task, None)
+            self._over.discard(task)
+
+    def uncancel_if_expired(self, task: asyncio.Task[Any]) -> bool:
+        if task not in self._over:
+            return False
+        task.uncancel()
+        return True
+
+    def _cancel_expired(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._timer = None
+        now = loop.time()
+        for task, end in list(self._ends.items()):
+            if end > now:
+                self._timer = loop.call_at(end, self._cancel_expired, loop)
+                return
+            del self._ends[task]
+            self._over.add(task)
+            task.cancel()
+
+
+def _add_heads(database: Database, scope: Scope, send: Send) -> Send:
+    """Wrap `send`. The heads are read after the operation, so they cover everything that its response shows."""
+
+    async def send_with_heads(message: Message) -> None:
+        if message["type"] == "http.response.start" and request_info(scope).key is not None:
+            # The operation has run, so its response must be sent. The clone's next check reports a damaged ledger.
+            with suppress(*UNFORESEEN):
+                value = database.try_read_cached(_format_heads) or await database.read(_format_heads)
+                message = {**message, "headers": [*message["headers"], (HEADS.encode(), value)]}
+        await send(message)
+
+    return send_with_heads
+
+
+def _format_heads(tx: Tx) -> bytes:
+    return heads.format_header(list_heads(tx)).encode()
+
+
+def _describe_reply(ctx: Context, headers: Mapping[str, str], request: Struct, answer: Struct) -> SentReply | None:
+    """Return the entry for a briefing, a hook's reply or a search result. Return None if nothing is to be recorded."""
+    if not ctx.records_replies:
+        return None
+    facts: list[Fact | Recalled]
+    kind: EventKind = "tool"
+    tool = ""
+    if isinstance(answer, SearchResult):
+        tool = "search"
+        facts = [fact for hit in answer.hits for fact in (hit.fact, *hit.later, *hit.context)]
+    elif isinstance(answer, Briefing):
+        tool = "recall"
+        facts = list(answer.facts)
+    elif isinstance(answer, HookFacts) and isinstance(request, SelectHookFacts):
+        if request.received and request.prompt == "" and FOR_MODEL in headers:
+            tool = CORRECTION_TOOL
+        else:
+            kind = _classify_hook(request)
+        corrected = [correction.new for correction in answer.corrections if correction.new is not None]
+        facts = [*answer.facts, *answer.named.values(), *corrected]
+    else:
+        return None
+    refs = tuple(FactRef(one.id, one.revision, one.recorded_at) for one in facts if not is_user_project(one.project))
+    if not refs:
+        return None
+    hook = _HOOK_HEADER.fullmatch(headers.get(HOOK, ""))
+    agent, session = hook.groups("") if hook else (ctx.caller.actor, "")
+    recipient = RecordedEvent(
+        at="",
+        kind=kind,
+        client=agent,
+        agent=agent,
+        project="",
+        source=session,
+        has_key=True,
+        tool=tool,
+        person=ctx.caller.grant.person,
+        person_name=ctx.caller.grant.key_name or "",
+        is_shown=False,
+    )
+    return SentReply(recipient, refs)
+
+
+def _classify_hook(request: SelectHookFacts) -> EventKind:
+    if request.anchored:
+        return "edit"
+    return "briefing" if request.prompt is None else "prompt"

@@ -26,8 +26,7 @@ from cortex.memory.background import backlog
 from cortex.memory.gate.filters import build_system_filters
 from cortex.server import problems
 from cortex.server.authentication import Authenticator, Headers
-from cortex.server.headers import decode_headers, is_local
-from cortex.server.request_info import request_info
+from cortex.server.request_info import decode_headers, is_local, request_info
 from cortex.trust.admission import checker
 from cortex.trust.ops.people.api_key_cache import ApiKeyAccess
 from cortex.trust.ops.verification import run_history

@@ -18,8 +18,7 @@ from cortex.documents.following.idle import IdleCheck
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.runtime.answer_cache import CacheHit
 from cortex.ops.context import Context
-from cortex.server.headers import AGENT, HOOK, PROJECT, SUBFOLDER
-from cortex.server.request_info import RequestInfo
+from cortex.server.request_info import AGENT, HOOK, PROJECT, SUBFOLDER, RequestInfo
 from cortex.server.rest.responses import EncodedResponse
 from cortex.server.rest.routes import HttpRoute
 from cortex.sessions.activity.events import SentReply

@@ -12,9 +12,10 @@ import msgspec
 from msgspec import Struct
 
 from cortex import settings
+from cortex.base.system import client_folders
 from cortex.errors import CortexError
 from cortex.sessions.activity.client_names import KNOWN_CLIENTS, identify_client
-from cortex.settings import Settings
+from cortex.settings import Settings, project_detection
 
 # Relative to Cortex's home folder.
 INSTALL_RECORDS_FOLDER = "hosts"
@@ -33,6 +34,13 @@ CLIENT_BY_FILE = {
 
 # When Goose rewrites its YAML file, it drops the quotes, or uses single ones.
 _VARIABLE = re.compile(rb"""CORTEX_(AGENT|DB)["']?\s*[:=]\s*(?:("(?:[^"\\\n]|\\.)*")|'?([^\r\n]*[^\s']))""")
+
+# The file and the entry with which each client enables the plugin. The group is the plugin's id.
+_ENTRIES = {
+    "claude-code": ("claude", "settings.json", r'"(cortex@[\w.-]+)"\s*:\s*true'),
+    "codex": ("codex", "config.toml", r'(?m)^\[plugins\."(cortex@[\w.-]+)"\]\s*enabled\s*=\s*true'),
+}
+REMOVAL_COMMANDS = {"claude-code": "claude plugin uninstall", "codex": "codex plugin remove"}
 
 
 class _InstallRecord(Struct):
@@ -71,3 +79,16 @@ def _is_same_memory(databases: list[str], current: Settings) -> bool:
     # A client starts its MCP server without the environment variables of the user's shell.
     default = settings.load(flags={"home": str(current.home)}, environ={}, cwd=current.home)
     return default.url == current.url and (current.url is not None or default.db.resolve() == current.db.resolve())
+
+
+def list_enabled_plugins() -> dict[str, str]:
+    """Return the plugin's id for each client in which it is enabled. Unreadable files are skipped."""
+    home = project_detection.find_user_home()
+    folders = client_folders.locate_client_folders(home) if home else {}
+    plugins = {}
+    for client, (place, name, pattern) in _ENTRIES.items():
+        with suppress(OSError):
+            file = folder / name if (folder := folders.get(place)) else None
+            if file and file.is_file() and (entry := re.search(pattern, file.read_text("utf-8", "replace"))):
+                plugins[client] = entry[1]
+    return plugins

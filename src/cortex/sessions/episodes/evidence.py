@@ -5,7 +5,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
-from cortex.memory.index.stemming import stem_word
+from cortex.memory.index.full_text import stem_word
 from cortex.memory.search.near_duplicates import extract_words
 from cortex.sessions.episodes.model import Episode
 

@@ -5,7 +5,7 @@ from typing import NamedTuple
 from cortex.db.connect import Tx
 from cortex.memory.facts import lookup
 from cortex.memory.index import full_text, languages, unspaced
-from cortex.memory.index.stemming import list_stems, stem_word
+from cortex.memory.index.full_text import list_stems, stem_word
 from cortex.memory.model import Fact
 from cortex.memory.projects import projects
 from cortex.memory.updates.wording import FILLERS

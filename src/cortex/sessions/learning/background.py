@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from cortex.base import metrics, token_count
-from cortex.base.providers.causes import ProviderError
+from cortex.base.providers.retries import ProviderError
 from cortex.errors import CortexError, Unavailable
 from cortex.sessions.learned import queue as queues
 from cortex.sessions.learned.queue import LearningQueue, LearningTurn

@@ -7,9 +7,11 @@ from msgspec import Struct, structs
 
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
+from cortex.documents.team.model import ReadTeamMemory
 from cortex.ledger.chain import LogAppender
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.ops.facts.commands import FactsStored
+from cortex.memory.ops.facts.read import ReadHistory
 from cortex.memory.state_records import (
     ASSESSMENTS,
     FACT_ORIGINS,
@@ -28,11 +30,12 @@ from cortex.memory.state_records import (
 )
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
+from cortex.sessions.kept import captured
 from cortex.sessions.kept.turn_links import TurnLink, write_links
+from cortex.sessions.learned import protection
 from cortex.sessions.learned.records import SHOWN_CHARS_MAX
 from cortex.sessions.learning.known_facts import SendableFacts
 from cortex.sessions.learning.model import LearnReport, MarkedFact
-from cortex.sessions.learning.protection import explain_protection
 from cortex.sessions.learning.replies import look_up_label
 from cortex.sessions.learning.target import LearnTarget
 
@@ -128,3 +131,20 @@ class ReplyChanges:
         if len(fact.content) > SHOWN_CHARS_MAX:
             return "the model saw only its beginning"
         return await explain_protection(self.target, fact)
+
+
+async def explain_protection(target: LearnTarget, fact: Fact) -> str | None:
+    """Return why a model may not hide a fact, such as "it is pinned". Return None if it may."""
+    database = target.private.database
+    if target.shared is not None:
+        return await database.read_with(
+            target.shared.database, lambda private, shared: protection.find_protection([shared, private], fact)
+        )
+    reason = await database.read(lambda tx: protection.find_protection([tx], fact))
+    is_private = await database.read(lambda tx: captured.is_used(tx, fact.id))
+    if reason or is_private:
+        return reason
+    if fact.revision > 1 and protection.is_corrected((await target.call(ReadHistory(id=fact.id))).revisions):
+        return protection.CORRECTED
+    team = await target.call(ReadTeamMemory(project=fact.project))
+    return protection.IN_TEAM_FILES if any(link.fact == fact.id for link in team.links) else None

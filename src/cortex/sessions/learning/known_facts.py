@@ -25,8 +25,7 @@ from cortex.sessions.kept import captured, kept_sessions
 from cortex.sessions.learned import records
 from cortex.sessions.learned.reading import RecordReader
 from cortex.sessions.learned.records import SHOWN_CHARS_MAX
-from cortex.sessions.learning.stored_secrets import list_readings
-from cortex.sessions.learning.target import LearnTarget
+from cortex.sessions.learning.target import LearnTarget, list_readings
 from cortex.sessions.learning.transcripts.screening import is_sendable
 from cortex.settings.project_detection import USER
 

@@ -2,17 +2,20 @@
 
 import asyncio
 import base64
+import textwrap
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import chain, zip_longest
 
 import msgspec
 from msgspec import Struct, structs
 
-from cortex.base import quoting, token_count
+from cortex.base import limits, quoting, token_count
 from cortex.base.request_base import Run
 from cortex.base.sensitive import credentials
 from cortex.base.sensitive.match import redact
-from cortex.errors import Invalid, RevisionConflict
+from cortex.errors import Invalid, RevisionConflict, Unavailable
 from cortex.memory.messages.rules import compute_local_date
 from cortex.memory.model import Fact
 from cortex.memory.ops.facts.learned_messages import (
@@ -24,14 +27,16 @@ from cortex.memory.ops.facts.learned_messages import (
     UnreadMessages,
 )
 from cortex.memory.ops.facts.replacing import REPLACES_MAX
+from cortex.memory.ops.search.search import SearchFacts
 from cortex.memory.ops.users.requests import ApplyLearningReply, BuildLearningPrompt, LearningOutcome, LearningPrompt
 from cortex.memory.statements.identity import identify_statement
+from cortex.sessions.learned.messages import name_statement
 from cortex.sessions.learned.records import SHOWN_CHARS_MAX
 from cortex.sessions.learning import instructions, prompts, quotes
 from cortex.sessions.learning.known_facts import shorten_text
 from cortex.sessions.learning.learn_step import check_text
 from cortex.sessions.learning.model import UserTurn
-from cortex.sessions.learning.nearest_facts import rank_facts
+from cortex.sessions.learning.nearness import score_words
 from cortex.sessions.learning.replies import (
     ProposedUserFact,
     convert_item,
@@ -45,6 +50,10 @@ _QUESTION_CHARS = 240
 # Each message needs room for the few facts that are nearest to it, so a large memory gets fewer messages in a request.
 _KNOWN_TOKENS_PER_MESSAGE = 200
 _REQUEST_TOKENS_MAX = prompts.DIGEST_TOKENS_MAX + prompts.KNOWN_TOKENS_MAX
+
+# An embedder reads only the start of a longer text.
+_QUERY_CHARS = 600
+_HITS_MIN = 10
 
 
 @dataclass
@@ -139,7 +148,7 @@ async def _build_request(call: Run, messages: list[UnreadMessage], known: list[F
     budget = _choose_known_budget(len(request.turns), known_tokens)
     if budget < known_tokens:
         texts = [turn.prompt for turn in request.turns.values()]
-        known = await rank_facts(call, texts, known, wanted=len(known) * budget // known_tokens)
+        known = await _rank_facts(call, texts, known, wanted=len(known) * budget // known_tokens)
     sendable = (fact for fact in known if not credentials.find_recognisable(fact.content))
     request.known = await asyncio.to_thread(
         prompts.label_facts, prompts.take_facts(sendable, budget, _count_line_tokens)
@@ -241,3 +250,41 @@ def _check_item(request: _ChatRequest, item: object) -> FactFromMessage:
         with suppress(Invalid):  # the fact is stated by its message, whatever it was meant to repeat
             return structs.replace(fact, repeats=look_up_label(request.known, proposed.repeats, "K").id)
     return fact
+
+
+async def _rank_facts(call: Run, texts: Sequence[str], facts: list[Fact], wanted: int) -> list[Fact]:
+    """Return all the facts, so that the nearest to each text are among the first `wanted`.
+
+    "We moved to Porto" has no word of "Lives in Graz", so each text gets a semantic search. The rankings take turns,
+    because a change is often less near to the old fact than an ordinary request is to many others.
+    """
+    queries = list(dict.fromkeys(part for text in texts for part in textwrap.wrap(text, _QUERY_CHARS)))
+    # The rankings overlap, so each is longer than its share.
+    top_k = min(limits.TOP_K_MAX, max(_HITS_MIN, 2 * wanted // max(1, len(queries))))
+    rankings = await _search_by_meaning(call, queries, facts, top_k)
+    rankings.append(await asyncio.to_thread(_rank_by_words, texts, facts))
+    in_turns = filter(None, chain.from_iterable(zip_longest(*rankings)))
+    return list({fact.id: fact for fact in in_turns}.values())
+
+
+async def _search_by_meaning(call: Run, queries: list[str], facts: list[Fact], top_k: int) -> list[list[Fact]]:
+    """Return the nearest facts for each query. There are none if embedding is off or the model is missing."""
+    by_statement = {name_statement(fact): fact for fact in facts}
+    types = list(dict.fromkeys(fact.type for fact in facts))[: limits.TAGS_MAX]
+    rankings = []
+    for query in queries:
+        search = SearchFacts(query=query, mode="semantic", types=types, top_k=top_k, related=False, use_cache=False)
+        try:
+            hits = (await call(search)).hits
+        except Unavailable as error:
+            if error.reason == "no_embedder":
+                return []
+            raise  # a message is read only once, so it waits for the embedder
+        statements = (name_statement(hit.fact) for hit in hits)
+        rankings.append([by_statement[name] for name in statements if name in by_statement])
+    return rankings
+
+
+def _rank_by_words(texts: Sequence[str], facts: list[Fact]) -> list[Fact]:
+    scores = score_words(texts, list(map(shorten_text, facts))).max(axis=0)
+    return [facts[column] for column in (-scores).argsort(kind="stable")]

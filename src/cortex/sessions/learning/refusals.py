@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, Protocol
 
-from cortex.base.providers.causes import ProviderError
-from cortex.base.providers.retries import BatchSplitter
+from cortex.base.providers.retries import BatchSplitter, ProviderError
 from cortex.errors import Unavailable
 from cortex.memory.model import Fact
 from cortex.memory.state_records import RefusalProgress

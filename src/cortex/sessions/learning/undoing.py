@@ -29,8 +29,8 @@ from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.sessions.learned import records
 from cortex.sessions.learning import progress
+from cortex.sessions.learning.changes import explain_protection
 from cortex.sessions.learning.model import MAY_BE_ERASED
-from cortex.sessions.learning.protection import explain_protection
 from cortex.sessions.learning.target import LearnTarget
 
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.documents.formats.json_fields import get_text, list_objects
-from cortex.sessions.transcripts.tool_calls import (
+from cortex.sessions.transcripts.model import (
     PATH_ARGUMENTS,
     SCRIPT_TOOL,
     list_patched_files,

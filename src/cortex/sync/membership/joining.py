@@ -18,8 +18,8 @@ from cortex.ops.context import Context
 from cortex.ops.fields import parse_path
 from cortex.settings import Settings
 from cortex.sync.consensus import lifecycle, shared_keys, snapshot
-from cortex.sync.etcd import external, program
-from cortex.sync.membership import addresses, certificates, status, tables, tokens
+from cortex.sync.etcd import members, program
+from cortex.sync.membership import addresses, certificates, peers, tables, tokens
 from cortex.sync.membership.client import CONNECT_SECONDS, call_issuer
 from cortex.sync.membership.folder import REPAIR_HINT, MemberFolder
 from cortex.sync.membership.messages import JoinAnswer, JoinRequest, decode_message
@@ -108,7 +108,7 @@ async def join_issuer(ctx: Context, request: JoinCluster, token: tokens.ParsedTo
         folder.write_roster(roster)
     if await ctx.database.read(policy.has_reviewed):
         notes.append("the cluster has reviewed projects; the facts that this database brings to them are admitted")
-    waiting = [f"{status.describe_waiting(roster)}; facts already sync"] if roster.forming else []
+    waiting = [f"{peers.describe_waiting(roster)}; facts already sync"] if roster.forming else []
     return MembershipChange(
         change="joined",
         cluster=roster.cluster,
@@ -145,7 +145,7 @@ async def _lock_single_file(ctx: Context, *, founding: bool) -> AsyncIterator[Me
 
 async def _check_etcd(settings: Settings, endpoints: Sequence[str]) -> list[str]:
     if endpoints:
-        return program.list_version_warnings(await external.check_external(settings, endpoints))
+        return program.list_version_warnings(await members.check_external(settings, endpoints))
     return program.list_version_warnings((await asyncio.to_thread(program.find_etcd, settings)).version)
 
 

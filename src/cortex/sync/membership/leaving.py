@@ -9,7 +9,7 @@ from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, NotFound, Unavailable
 from cortex.ops.context import Context
 from cortex.sync.consensus import lifecycle
-from cortex.sync.membership import status, tables
+from cortex.sync.membership import peers, tables
 from cortex.sync.membership.client import SLOW_CALL_SECONDS, MemberClient
 from cortex.sync.membership.folder import MemberFolder
 from cortex.sync.membership.messages import Heartbeat, decode_message
@@ -106,7 +106,7 @@ async def _hand_over_data(ctx: Context, client: MemberClient, roster: Roster, ot
 
     async def check_handed_over() -> None:
         theirs = decode_message(await client.call_any(others, "progress"), Heartbeat)
-        if missing := status.count_missing_facts(theirs, [progress]):
+        if missing := peers.count_missing_facts(theirs, [progress]):
             await ctx.sync.confirm_changes()
             raise Unavailable(
                 f"{missing} ledger entries exist only on this node", "run `cortex cluster check` for details"

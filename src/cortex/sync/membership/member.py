@@ -14,20 +14,22 @@ from typing import Any
 from msgspec import structs
 
 from cortex.base import metrics
+from cortex.base.system import private_files
+from cortex.base.system.circuit_breaker import compute_backoff
 from cortex.errors import CortexError, Unavailable
 from cortex.ledger import chain, checkpoint_signing
 from cortex.ops.context import Context
 from cortex.sync.consensus.journal import ClusterJournal
-from cortex.sync.etcd import external, members, program
+from cortex.sync.etcd import members, program
 from cortex.sync.etcd.client import EtcdClient, EtcdError
+from cortex.sync.etcd.members import EtcdStatus
 from cortex.sync.etcd.process import EtcdProcess, open_socket_path
-from cortex.sync.membership import addresses, certificates, joining, status, tables
-from cortex.sync.membership.messages import Heartbeat
-from cortex.sync.membership.peers import PeerDirectory
+from cortex.sync.membership import addresses, certificates, joining, tables
+from cortex.sync.membership.messages import Heartbeat, decode_message
+from cortex.sync.membership.peers import PeerDirectory, build_status, clear_metrics, describe_waiting, publish_metrics
 from cortex.sync.membership.roster import RosterEntry, format_address
-from cortex.sync.membership.supervisor import EtcdSupervisor
 from cortex.sync.ops.cluster.status import read_stored_status
-from cortex.sync.rounds.member_loop import MemberLoop
+from cortex.sync.rounds.loop import MemberLoop
 from cortex.sync.rounds.peer import Peer
 from cortex.sync.state.cluster import ClusterStatus, MemberRole
 
@@ -43,6 +45,9 @@ logger = logging.getLogger("cortex.cluster")
 READINESS_POLL_SECONDS = 0.2
 # Stop waiting if the fact lag stops shrinking. With constant writes or a forked ledger, it never reaches zero.
 STALLED_SECONDS = 30
+
+RETRY_SECONDS = 0.5
+RESTART_SECONDS_MAX = 10
 
 
 class ClusterMember:
@@ -102,7 +107,7 @@ class ClusterMember:
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
         await asyncio.to_thread(self.context.sync.close)
         self.etcd.close()
-        status.clear_metrics()
+        clear_metrics()
         await self._cleanup.aclose()
 
     def is_ready(self) -> bool:
@@ -115,7 +120,7 @@ class ClusterMember:
     def get_status(self) -> ClusterStatus:
         peers = self.peers
         peers.contacts[peers.own.id].received = time.monotonic()
-        current = status.build_status(peers.roster, peers.own, peers.contacts)
+        current = build_status(peers.roster, peers.own, peers.contacts)
         version = None if self._etcd_status is None else self._etcd_status.version
         warnings = [*current.warnings, *(program.list_version_warnings(version) if version else [])]
         warnings += [str(peers.mismatches[other.id]) for other in peers.list_others() if other.id in peers.mismatches]
@@ -184,7 +189,7 @@ class ClusterMember:
 
     def _connect_etcd(self, ctx: Context) -> EtcdClient:
         if endpoints := joining.choose_endpoints(ctx.settings, self.peers.roster):
-            return external.connect_external(ctx.settings, endpoints)
+            return members.connect_external(ctx.settings, endpoints)
         process = EtcdProcess(program.find_etcd(ctx.settings), self.peers.folder.path)
         self._supervisor = EtcdSupervisor(process, self.peers, self.listen_address)
         return EtcdClient(self._cleanup.enter_context(open_socket_path(self.peers.folder.path)))
@@ -206,7 +211,7 @@ class ClusterMember:
     async def _send_heartbeats(self) -> None:
         await self.spread_heartbeat()
         current = self.get_status()
-        status.publish_metrics(current)
+        publish_metrics(current)
         metrics.CLUSTER_CERTIFICATE_SECONDS.labels().set(self._expiry.timestamp() - time.time())
         shape = (time.monotonic() // RECORD_SECONDS, [(node.node, node.role, node.url) for node in current.members])
         if shape != self._recorded:
@@ -234,7 +239,7 @@ class ClusterMember:
                 if "etcd" in self._tasks:
                     self._tasks["etcd"].cancel()
         elif self.peers.roster.forming:
-            self._journal.waiting_for = status.describe_waiting(self.peers.roster)
+            self._journal.waiting_for = describe_waiting(self.peers.roster)
         elif not self._ordering_started:
             await self.context.database.write(tables.end_local_ordering)
             self._ordering_started = True
@@ -282,3 +287,94 @@ async def wait_until_caught_up(journal: ClusterJournal, get_status: Callable[[],
         if lag == 0 or time.monotonic() - improved > STALLED_SECONDS:
             with suppress(Unavailable):  # The cluster status reports the reason.
                 return await journal.catch_up()
+
+
+# The supervisor of a member's etcd. It starts etcd as a founder, from existing data, or as an empty learner.
+
+
+class EtcdSupervisor:
+    """A loop that restarts etcd whenever it exits. `problem` gives the reason if etcd is not running."""
+
+    def __init__(self, process: EtcdProcess, peers: PeerDirectory, listen_address: str) -> None:
+        self.problem: str | None = None
+        self._process = process
+        self._peers = peers
+        self._listen_address = listen_address
+        # This file distinguishes a founder that lost etcd's data from one that never had any.
+        self._started = peers.folder.path / "etcd.started"
+
+    async def run(self) -> None:
+        """Supervise until cancelled."""
+        early_exits = 0
+        while True:
+            began = time.monotonic()
+            try:
+                code = await self._process.run([*self._list_peer_flags(), *await self._list_cluster_flags()])
+            except (CortexError, OSError) as error:
+                self._report(str(error))
+            else:
+                metrics.ETCD_RESTARTS.labels().inc()
+                self._report(f"etcd exited with code {code} and will be restarted; see {self._process.log}")
+                ran_well = time.monotonic() - began > RESTART_SECONDS_MAX
+                early_exits = 0 if ran_well else early_exits + 1
+            await asyncio.sleep(compute_backoff(RETRY_SECONDS, early_exits, RESTART_SECONDS_MAX))
+
+    async def follow_status(self, status: EtcdStatus) -> None:
+        """Record that etcd is responding, and request its promotion if it is a learner."""
+        self.problem = None
+        if not self._started.exists():
+            private_files.replace(self._started, "")
+        if status.is_learner:
+            try:
+                await self._peers.client.call_any(self._peers.list_others(), "promote", status.raft_applied_index)
+            except Unavailable as error:
+                self.problem = f"etcd is still a learner ({error.message})"
+
+    def _report(self, problem: str) -> None:
+        if problem != self.problem:
+            logger.warning("%s", problem)
+        self.problem = problem
+
+    async def _list_cluster_flags(self) -> list[str]:
+        roster = self._peers.roster
+        own = self._peers.own
+        if self._process.has_data():
+            # etcd reads the members from its data.
+            state = "existing"
+            urls = [own.etcd_url]
+        elif own.id in roster.founders and not self._started.exists():
+            state = "new"
+            urls = [roster.get_entry(founder).etcd_url for founder in roster.founders]
+        else:
+            state = "existing"
+            urls = await self._ask_to_be_added()
+            self._process.delete_data()
+        names = {member.etcd_url: member.node for member in roster.members}
+        listed = ",".join(f"{names.get(url, f'_{number}')}={url}" for number, url in enumerate(urls))
+        return [f"--initial-cluster-state={state}", f"--initial-cluster={listed}"]
+
+    async def _ask_to_be_added(self) -> list[str]:
+        try:
+            response = await self._peers.client.call_any(self._peers.list_others(), "add-learner")
+        except Unavailable as error:
+            state = "etcd lost its data and" if self._started.exists() else "etcd"
+            raise Unavailable(
+                f"{state} is waiting for the other members to add it ({error.message})",
+                "this takes a few seconds and needs all other members; if it persists, see docs/guides/cluster.md",
+            ) from None
+        return decode_message(response, list[str])
+
+    def _list_peer_flags(self) -> list[str]:
+        folder = self._peers.folder
+        own = self._peers.own
+        return [
+            f"--name={own.node}",
+            f"--initial-cluster-token={self._peers.roster.cluster}",
+            f"--initial-advertise-peer-urls={own.etcd_url}",
+            f"--listen-peer-urls=https://{format_address(self._listen_address, own.etcd_port)}",
+            "--peer-client-cert-auth=true",
+            f"--peer-trusted-ca-file={folder.authority}",
+            f"--peer-cert-file={folder.certificate}",
+            f"--peer-key-file={folder.key}",
+            f"--peer-crl-file={folder.revoked}",
+        ]

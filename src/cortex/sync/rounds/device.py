@@ -1,6 +1,7 @@
 """A device's sync loop. Its only peer is the hub, which also counts the device's votes and sends it the verdicts."""
 
 import asyncio
+import json
 import ssl
 import time
 from collections.abc import Sequence
@@ -10,7 +11,7 @@ from functools import partial
 from msgspec import Struct, structs
 
 from cortex.base import limits, times
-from cortex.base.system import machine
+from cortex.base.system import machine, private_files
 from cortex.db.connect import Tx, query_value
 from cortex.documents import renames
 from cortex.errors import (
@@ -25,17 +26,20 @@ from cortex.errors import (
     Unauthenticated,
     Unavailable,
 )
-from cortex.ledger import chain
+from cortex.ledger import chain, checkpoint, checkpoint_signing
 from cortex.memory.facts import lookup
 from cortex.memory.ops.facts.projects import RenameProject
 from cortex.memory.ops.private.moving import withhold_user_facts
 from cortex.memory.projects import projects
 from cortex.memory.projects.project_location import may_follow_files
 from cortex.memory.state_records import (
+    ABANDONED_ORIGIN,
+    ABANDONED_SIZE,
     EARLY_OBJECTIONS,
     HUB_INFO,
     HUB_REFUSAL,
     LAST_SYNC,
+    LOG_OWNER,
     UNSYNCED_RESTORE,
     VERDICT_CURSOR,
     HubInfo,
@@ -45,10 +49,10 @@ from cortex.ops.consistency import is_behind_hub, is_linearizable
 from cortex.ops.context import Context
 from cortex.ops.operation import Operation, Request
 from cortex.sync.exchange.messages import SyncMessage
-from cortex.sync.ops.hub import hub_file, verdicts
+from cortex.sync.ops.hub import hub_status, verdicts
 from cortex.sync.ops.hub.hub import ReadHubInfo, omit_own_policy
 from cortex.sync.ops.hub.hub_status import HUB
-from cortex.sync.rounds import ballot_queue, device_log
+from cortex.sync.rounds import ballot_queue
 from cortex.sync.rounds.ballot_queue import QueuedVote
 from cortex.sync.rounds.loop import SyncLoop
 from cortex.sync.rounds.peer import Peer
@@ -68,6 +72,9 @@ TAKE_OVER_SECONDS = 1
 # Errors caused by the vote itself, which a retry would not fix.
 _VOTE_REFUSALS = (Invalid, BadSignature, Forbidden, NotFound, Conflict)
 
+# This is stored outside the database, so that restoring an older database does not roll it back.
+_POSITION_FILE = "position.json"
+
 
 class DeviceLoop(SyncLoop):
     """A device's sync loop. Only one process per database syncs automatically, but any can sync on request."""
@@ -77,14 +84,14 @@ class DeviceLoop(SyncLoop):
     def __init__(self, ctx: Context) -> None:
         super().__init__(ctx, machine.get_machine_name(), lambda: [self._read_hub()])
         self._hub: Peer | None = None
-        self._identity = hub_file.identify_database(ctx.settings)
+        self._identity = hub_status.identify_database(ctx.settings)
         self._has_own_origin = False
         # The hub's responses by vote_id, for each waiting caller.
         self._awaited: dict[object, dict[str, CountedVote | CortexError]] = {}
 
     def _read_hub(self) -> Peer:
         if self._hub is None:
-            address = hub_file.read_address(self._ctx.settings)
+            address = hub_status.read_address(self._ctx.settings)
             if address is None:
                 raise Unavailable("the hub has just been unset", "try again")
             try:
@@ -123,7 +130,7 @@ class DeviceLoop(SyncLoop):
 
     async def _ensure_own_origin(self) -> None:
         if not self._has_own_origin:
-            await device_log.ensure_own_origin(self._ctx)
+            await ensure_own_origin(self._ctx)
             self._has_own_origin = True
 
     async def _exchange(self, round_: SyncRound) -> None:
@@ -167,7 +174,7 @@ class DeviceLoop(SyncLoop):
         await ctx.database.write(partial(_record_success, at=ctx.now()))
 
     async def _prepare_message(self, message: SyncMessage) -> SyncMessage:
-        return await device_log.prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
+        return await prepare_message(self._ctx, await withhold_user_facts(self._ctx, message))
 
     async def _send_votes(self, round_: SyncRound, batches: list[list[QueuedVote]]) -> bool:
         """Send vote batches in one request. If the hub rejects it, send each half. Return False to try again later."""
@@ -321,3 +328,73 @@ def _check_rename(tx: Tx, ctx: Context, request: RenameProject) -> None:
                 "admin key",
                 "rename it on the hub",
             )
+
+
+# A device's own log. It gets a new origin after a copy or restore, and each range of entries is signed when sent.
+
+
+async def ensure_own_origin(ctx: Context) -> None:
+    """Start a new origin, unless this database file wrote the active log and still has all its entries.
+
+    Otherwise two databases would append different entries to one log. Call this before the first write.
+    """
+    identity = hub_status.identify_database(ctx.settings)
+    sent = _read_position(ctx)
+
+    def is_origin_ours(tx: Tx) -> bool:
+        if LOG_OWNER.read(tx) != identity:
+            return False
+        sizes = {log.origin: log.size for log in chain.list_logs(tx)}
+        abandoned = (ABANDONED_ORIGIN.read(tx), ABANDONED_SIZE.read(tx))
+        return sent is None or sizes.get(sent[0], 0) >= sent[1] or abandoned == sent
+
+    def begin_new_origin(tx: Tx) -> None:
+        if LOG_OWNER.read(tx) == hub_status.identify_by_host_name(ctx.settings):
+            LOG_OWNER.write(tx, identity)
+        if not is_origin_ours(tx):
+            checkpoint_signing.begin_origin(
+                tx, chain.find_active_log(tx), ctx.node_key, at=ctx.now(), actor=ctx.caller.actor
+            )
+            LOG_OWNER.write(tx, identity)
+            origin, size = sent or (None, None)
+            ABANDONED_ORIGIN.write(tx, origin)
+            ABANDONED_SIZE.write(tx, size)
+
+    if not await ctx.database.read(is_origin_ours):
+        await ctx.database.write(begin_new_origin)
+
+
+def _read_position(ctx: Context) -> tuple[str, int] | None:
+    try:
+        origin, size = json.loads(private_files.read(ctx.settings.hub_folder / _POSITION_FILE, ""))
+        return str(origin), int(size)
+    except CortexError, ValueError, TypeError:
+        return None  # Nothing was sent yet. If this check misses a fork, the hub detects it.
+
+
+async def prepare_message(ctx: Context, message: SyncMessage) -> SyncMessage:
+    """Sign a checkpoint at the end of each of this device's ranges, and record how far the log has been sent.
+
+    With that signature, the hub accepts the range regardless of which API key delivers it.
+    """
+
+    def sign(tx: Tx) -> SyncMessage:
+        logs = {log.origin: log for log in chain.list_logs(tx)}
+        ranges = []
+        for part in message.logs:
+            log = logs[part.origin]
+            end = part.start + len(part.leaves)
+            note = part.note
+            if ctx.node_key.vkey(log.origin) == log.vkey and (
+                note is None or checkpoint_signing.parse_note_size(note) != end
+            ):
+                root = chain.open_log(tx, log.id).compute_root(end)
+                note = checkpoint.sign(
+                    checkpoint.Checkpoint(log.origin, end, root), ctx.node_key.load_signer(log.origin)
+                )
+            if log.active:
+                private_files.replace(ctx.settings.hub_folder / _POSITION_FILE, json.dumps([log.origin, end]))
+            ranges.append(structs.replace(part, note=note))
+        return structs.replace(message, logs=ranges)
+
+    return await ctx.database.read(sign)

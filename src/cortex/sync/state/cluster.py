@@ -3,6 +3,8 @@
 from typing import Literal, Protocol
 
 from cortex.base.result import Result
+from cortex.db.connect import Tx, query_integer
+from cortex.errors import Unavailable
 
 # The states are `single` (no cluster), `stopped` (no server runs this member), `forming` (initial members are missing),
 # `degraded` (votes work, but something needs attention), `no_majority` (only facts work) and `removed` (the other
@@ -89,3 +91,24 @@ class RunningMember(Protocol):
     async def refresh_status(self) -> ClusterStatus:
         """Query the members and etcd for the current status."""
         ...
+
+
+# The marker for a member that was removed from its cluster. Such a member is not told of revoked keys, and its writes
+# reach no other node. It therefore refuses API keys and writes. The marker is in the database, so that every process
+# sees it.
+
+
+class MemberRemoved(Unavailable):
+    """The database belongs to a member that was removed from its cluster."""
+
+    def __init__(
+        self,
+        message: str = "this node was removed from its cluster",
+        hint: str = "use another member, or run `cortex cluster leave` here to make it a single node",
+    ) -> None:
+        super().__init__(message, hint)
+
+
+def is_removed(tx: Tx) -> bool:
+    """Check whether this member has learned that it was removed."""
+    return bool(query_integer(tx, "SELECT removed FROM member"))

@@ -8,19 +8,17 @@ from msgspec import Struct
 
 from cortex.base import ids, limits, times
 from cortex.base.subscribed_projects import ACTOR, PREFIX
-from cortex.db.bulk_rows import insert_rows
-from cortex.db.connect import Tx, query_integer, query_value
+from cortex.db.connect import Tx, insert_rows, query_integer, query_value
 from cortex.errors import NotFound
 from cortex.ledger import encoding, proof
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import COPY_OUTDATED
 from cortex.memory.changes import bulk_insert, facts
 from cortex.memory.facts import lookup, marks
-from cortex.memory.model import PUBLISHER_KEY, RevisionContent
+from cortex.memory.model import PUBLISHER_KEY, Fact, PublishedOrigin, RevisionContent
 from cortex.memory.projects import projects
 from cortex.sync.exchange.messages import WireText
 from cortex.sync.subscriptions.feed import LONG_FIELDS, PublishedFact, split_hashes
-from cortex.sync.subscriptions.origins import find_last_number
 
 _COLUMNS = "fact_id, project, remote_id, stamp, leaf, path, note, vkey, salt, meta"
 _SAVE = f"INSERT OR REPLACE INTO subscribed_fact ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
@@ -136,7 +134,7 @@ def mark_outdated(tx: Tx, log: LogAppender, project: str, since: str | None) -> 
 
 def read_proof(tx: Tx, fact_id: str, number: int | None) -> tuple[str, str, WireText]:
     """Return the publisher's ledger entry, its proof as text, and the fact as the publisher stored it."""
-    last = find_last_number(tx, fact_id)
+    last = _find_last_number(tx, fact_id)
     if number not in (None, last):
         raise NotFound(f"a subscription keeps only the proof of a fact's latest revision, {last}", "leave it out")
     row: Any = tx.execute(
@@ -152,3 +150,23 @@ def read_proof(tx: Tx, fact_id: str, number: int | None) -> tuple[str, str, Wire
     leaf, path, note, meta, *text = row
     inclusion = proof.Proof(encoding.parse_leaf(leaf.encode())["idx"], tuple(split_hashes(path)), note)
     return leaf, proof.encode(inclusion), WireText(*text)._replace(meta=meta)
+
+
+def read_origin(tx: Tx, fact: Fact) -> PublishedOrigin | None:
+    labels = lookup.read_publisher_labels(fact.project, fact.meta)
+    if labels is None:
+        return None
+    origin = PublishedOrigin(
+        publisher=fact.project.removeprefix(PREFIX),
+        id=str(labels.get("id")),
+        author=str(labels.get("author")),
+        verdict=str(labels.get("verdict")),
+    )
+    row: Any = tx.execute("SELECT leaf, vkey FROM subscribed_fact WHERE fact_id = ?", (fact.id,)).fetchone()
+    if row is None or fact.revision != _find_last_number(tx, fact.id):
+        return origin
+    return msgspec.structs.replace(origin, recorded_at=encoding.parse_leaf(row[0].encode())["ts"], key=row[1])
+
+
+def _find_last_number(tx: Tx, fact_id: str) -> int:
+    return query_integer(tx, "SELECT max(number) FROM revision WHERE fact_id = ?", (fact_id,))

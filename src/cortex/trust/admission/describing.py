@@ -7,7 +7,7 @@ from cortex.db.connect import Tx
 from cortex.ledger.mark_entries import ADMITTED
 from cortex.memory.gate import audience
 from cortex.memory.model import HOW_TO_VOTE, Fact
-from cortex.trust.admission import actors, checker, disputes, proposals
+from cortex.trust.admission import checker, disputes, proposals, writers
 
 _LATEST_MARK = (
     "SELECT actor, ts, substr(digest, 25) > zeroblob(8) FROM transactions WHERE subject = ? ORDER BY digest DESC"
@@ -35,8 +35,8 @@ def describe_admission(tx: Tx, fact: Fact, now: str) -> str | None:
 
 def _describe_mark(tx: Tx, fact: Fact, actor: str, at: str) -> str:
     """Later votes begin a new tally, so this sentence keeps the evidence on which a checker admitted the fact."""
-    sentence = f"Admitted by {actors.describe_admitter(actor)} on {at[:10]}."
-    key_name = actors.read_checker_name(actor)
+    sentence = f"Admitted by {writers.describe_admitter(actor)} on {at[:10]}."
+    key_name = writers.read_checker_name(actor)
     if key_name is not None and (result := checker.read_admitting_result(tx, fact, key_name, at)):
         return f"{sentence} Evidence at commit {result.commit}: {'; '.join(each.cite() for each in result.evidence)}"
     return sentence

@@ -8,7 +8,7 @@ from cortex.db.connect import Tx
 from cortex.memory.gate.tally_sql import DISPUTED, DISPUTED_AT_HUB, select_tally
 from cortex.memory.model import Fact
 from cortex.trust.admission import people, policy
-from cortex.trust.admission.support import IN_REVIEWED, KEEPS_SUPPORT
+from cortex.trust.admission.policy import IN_REVIEWED, KEEPS_SUPPORT
 
 # These stand in for an objection's agent and reason. A voter chooses both, and nobody has admitted them.
 WITHHELD_AGENT = "someone"

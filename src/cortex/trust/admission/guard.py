@@ -15,7 +15,7 @@ from cortex.errors import Forbidden
 from cortex.ledger.chain import LogAppender, PendingEntry
 from cortex.ledger.encoding import REVISION_KINDS
 from cortex.ledger.mark_entries import ADMITTED, FOLLOWS_MOVES, PIN, PROPOSAL, SHARED_AGAIN
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import audience
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.model import GIT_META_KEY, PROPOSAL_KEY, Fact
@@ -74,7 +74,7 @@ def _check_entry(tx: Tx, log: LogAppender, entry: PendingEntry, project: str, pe
             raise _refuse("add a fact in this way", project, "store its text there, which makes it a proposal")
     elif entry.kind in ("revise", "retract"):
         # The revision that the command has retired no longer shows the pin.
-        if pins.is_pinned(tx, log, subject) or not _may_change(tx, entry, person):
+        if marks.is_pinned(tx, log, subject) or not _may_change(tx, entry, person):
             verb = "change" if entry.kind == "revise" else "retract or move"
             raise _refuse(f"{verb} fact {shorten_id(subject)}", project, _TO_OBJECT)
     elif entry.kind == "erase":

@@ -1,10 +1,12 @@
 """A caller's rights in reviewed projects."""
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from cortex.db.connect import Tx
 from cortex.memory.gate.audience import name_person
-from cortex.trust.admission import actors, policy
+from cortex.trust.admission import policy
+
+BY_VOTES = "server:votes"
 
 
 class ProjectWriter(NamedTuple):
@@ -47,7 +49,40 @@ class ProjectWriter(NamedTuple):
         if self.admitter is not None:
             return self.admitter
         if self.is_maintainer:
-            return actors.name_admitter("maintainer", self.person_id, self.key_name)
+            return name_admitter("maintainer", self.person_id, self.key_name)
         if self.is_publishing and self.may_publish(tx, project):
-            return actors.name_admitter("publisher", self.person_id, self.key_name)
+            return name_admitter("publisher", self.person_id, self.key_name)
         return None
+
+
+# The actors of the ledger's admission marks. The server derives them from the credential. An agent's name cannot
+# contain a colon, so no caller can act under one of these.
+
+
+def name_admitter(
+    role: Literal["maintainer", "publisher", "checker"], person_id: str | None, key_name: str | None
+) -> str:
+    """Name the caller who admits facts. Both ids are None for the database's owner."""
+    if person_id is not None:
+        return f"{role}:person:{key_name}:{person_id[:8]}"
+    return f"{role}:owner" if key_name is None else f"{role}:key:{key_name}"
+
+
+def read_checker_name(actor: str) -> str | None:
+    """Return the name of the API key, if the actor of an admission mark is a checker."""
+    role, _, name = actor.partition(":key:")
+    return name if role == "checker" else None
+
+
+def describe_admitter(actor: str) -> str:
+    """Turn the actor of an admission mark into words."""
+    match actor.split(":", 2):
+        case ["server", "votes"]:
+            return "colleagues' votes"
+        case [_, "owner"]:
+            return "the database's owner"
+        case [role, "key", name]:
+            return f"the {role} with the API key {name}"
+        case [role, "person", name_and_id]:
+            return f"the {role} {name_and_id.rpartition(':')[0]}"
+    return actor

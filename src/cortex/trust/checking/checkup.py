@@ -1,30 +1,35 @@
 """One use of `cortex check`: the facts, the repository and the report that its steps share."""
 
 import asyncio
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Collection, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-from cortex.base import times
+from cortex.base import rule_scopes, times
 from cortex.base.ids import shorten_id
 from cortex.errors import Conflict, Invalid, NotFound
-from cortex.memory.model import Fact
+from cortex.memory.model import Fact, is_resolved_false
 from cortex.memory.ops.facts.read import ListFacts, ShowFact
 from cortex.memory.recall import ranks
 from cortex.sessions.learning.known_facts import KNOWN_FACTS_MAX, list_all_facts, read_secrets
 from cortex.sessions.learning.planning import DEFAULT_DAYS
 from cortex.sessions.learning.target import LearnTarget
-from cortex.trust.checking import findings, selection
-from cortex.trust.checking.model import CheckedFact, CheckReport, make_contradiction
-from cortex.trust.checking.selection import DueFact
+from cortex.trust.checking import selection
+from cortex.trust.checking.model import CheckedFact, CheckReport, Contradiction, GoneName, make_contradiction
+from cortex.trust.checking.selection import DueFact, find_own_file
 from cortex.trust.checking.session_errors import find_recurring_errors
 from cortex.trust.checking.source import FETCH_HINT, BranchFiles
 from cortex.trust.ops.votes.ballots import ADVICE, CastVote
 from cortex.trust.ops.votes.check_history import CheckHistory, ReadCheckHistory
+from cortex.trust.repository import is_checkable
 from cortex.trust.repository.checking import Clone, find_clone
+from cortex.trust.repository.refresh import refresh_removals
 from cortex.trust.votes.check_results import VOTES, CheckResult, format_reason, parse_reason
 
 _NAMED_FILES_MAX = 3
+
+HISTORY_SECONDS = 120
 
 
 class Checkup:
@@ -40,7 +45,7 @@ class Checkup:
 
     async def find_without_model(self, target: LearnTarget, folder: Path, since: str | None) -> None:
         start = times.read_span(since or f"{DEFAULT_DAYS}d", target.private.now())[0]
-        await asyncio.to_thread(findings.add_gone_names, self.clone, self.facts, start, self.report)
+        await asyncio.to_thread(_add_gone_names, self.clone, self.facts, start, self.report)
         self.report.sessions = await find_recurring_errors(target, folder, since)
         self.report.problems += self.report.sessions.problems
         self.report.notes += self.report.sessions.notes
@@ -128,7 +133,59 @@ async def open_checkup(target: LearnTarget, folder: Path, cleanup: ExitStack) ->
     files = await asyncio.to_thread(BranchFiles, clone.git_dir, await read_secrets(target), is_shared=is_shared)
     cleanup.callback(files.close)
     report = CheckReport(project=target.project, branch=files.branch, commit=files.commit)
-    report.contradictions = await findings.list_contradictions(target, files, facts)
+    report.contradictions = await _list_contradictions(target, files, facts)
     if len(listed) >= KNOWN_FACTS_MAX:
         report.problems.append(f"only the newest {KNOWN_FACTS_MAX:,} facts were checked")
     return Checkup(clone, files, facts, report)
+
+
+def _add_gone_names(clone: Clone, facts: Sequence[Fact], since: str, report: CheckReport) -> None:
+    """List the paths and scripts that facts name in vain, those of rule files first. Those after `since` are new."""
+    facts = [fact for fact in facts if is_checkable(fact) and not is_resolved_false(fact)]
+    clone.removals = refresh_removals(clone.removals, clone.git_dir, clone.cache, (), HISTORY_SECONDS)
+    names, undated = clone.check_facts(facts)
+    if undated and not clone.removals.problem:
+        clone.removals = refresh_removals(clone.removals, clone.git_dir, clone.cache, undated, HISTORY_SECONDS)
+        names, _ = clone.check_facts(facts)
+    if clone.removals.problem:
+        report.problems.append(f"paths and scripts were not checked: {clone.removals.problem}")
+    if (clone.git_dir / "shallow").exists():
+        report.problems.append("a shallow clone may not know what was removed; run `git fetch --unshallow`")
+    by_name = defaultdict(list)
+    for fact in facts:
+        for name in names.get(fact.id, ()):
+            by_name[name].append(fact)
+    for name, naming in by_name.items():
+        removed_at = _find_removal_time(clone, naming[0], name)
+        files = sorted({find_own_file(clone, fact) for fact in naming} - {""})
+        ids = [fact.id for fact in naming]
+        report.gone.append(
+            GoneName(name=name, removed_at=removed_at, facts=ids, files=files, is_new=removed_at >= since)
+        )
+    report.gone.sort(key=lambda gone: gone.removed_at, reverse=True)
+    # Other documents come last, because old plans and logs name many removed files.
+    report.gone.sort(key=lambda gone: (not any(map(rule_scopes.is_binding, gone.files)), bool(gone.files)))
+
+
+def _find_removal_time(clone: Clone, fact: Fact, name: str) -> str:
+    ends = [
+        match.lifetimes[-1][1]
+        for mention, matches in clone.find_removed(fact)
+        for match in matches
+        if mention.text == name
+    ]
+    return times.from_micros(int(max(ends) * 1_000_000))
+
+
+async def _list_contradictions(target: LearnTarget, files: BranchFiles, facts: Sequence[Fact]) -> list[Contradiction]:
+    """List what anyone's checks have contradicted, while the quote exists and no person has overruled it."""
+    contradictions = {}
+    for fact in facts:
+        if fact.objection is None or is_resolved_false(fact):
+            continue
+        for vote in (await target.call(ShowFact(id=fact.id))).votes:
+            result = parse_reason(vote.reason) if vote.vote < 0 else None
+            for evidence in filter(files.has_evidence, result.evidence if result else ()):
+                contradiction = make_contradiction(fact, evidence, is_new=False)
+                contradictions[fact.id, evidence.statement, evidence.cite()] = contradiction
+    return list(contradictions.values())

@@ -4,8 +4,15 @@ import re
 
 from cortex.base.quoting import strip_terminal_escapes
 from cortex.sessions.transcripts.clients import ADAPTERS
-from cortex.sessions.transcripts.model import Prompt, ToolCall, ToolResult, TurnStep, WrittenFiles
-from cortex.sessions.transcripts.tool_calls import list_written_files, read_command
+from cortex.sessions.transcripts.model import (
+    Prompt,
+    ToolCall,
+    ToolResult,
+    TurnStep,
+    WrittenFiles,
+    list_written_files,
+    read_command,
+)
 
 # A command that cannot start says so at once. Later lines are the results of tests and compilers.
 ERROR_LINES_MAX = 12

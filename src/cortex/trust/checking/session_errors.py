@@ -1,15 +1,20 @@
 """Finds the errors that keep returning in a project's agent sessions. It needs no model, and runs nothing."""
 
 import asyncio
+import re
+from collections.abc import Iterator
 from functools import partial
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from cortex.base import times
+from cortex.base import fences, times
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.base.sensitive.secret_text import SessionSecrets, remove_sensitive, shorten
 from cortex.base.sentences import split_sentences
+from cortex.documents.formats import discovery, rule_imports
+from cortex.documents.formats.private_text import split_private
 from cortex.errors import CortexError
 from cortex.sessions.learning.known_facts import read_secrets
 from cortex.sessions.learning.planning import DEFAULT_DAYS
@@ -20,8 +25,16 @@ from cortex.sessions.learning.transcripts.user_turns import read_session
 from cortex.sessions.opening import OpenedSession
 from cortex.sessions.transcripts.lines import READ_ERRORS
 from cortex.sessions.transcripts.model import TurnStep
-from cortex.trust.checking.failed_commands import ShellRun, find_failed_step, is_setup_error, reduce_step
-from cortex.trust.checking.rule_lines import RuleCommand, find_rule, read_rule_commands
+from cortex.settings.document_naming import build_naming_context
+from cortex.trust.checking.failed_commands import (
+    ERROR_WORD,
+    ShellRun,
+    find_failed_step,
+    is_setup_error,
+    list_words,
+    reduce_step,
+    split_steps,
+)
 
 ERROR_SESSIONS_MIN = 3
 # An exit code must confirm the error in this many of them.
@@ -31,6 +44,9 @@ QUIET_SESSIONS_MIN = 5
 # The commands and edits after an error that are searched for its end.
 LATER_STEPS_MAX = 50
 QUOTE_CHARS_MAX = 200
+
+# A word that starts like this is a comment or a placeholder, and ends the literal part of a command.
+_NOT_LITERAL = ("#", "<", "[", "{", "$", '"', "'", "...", "…")
 
 
 class RecurringError(Result, frozen=True, kw_only=True):
@@ -96,7 +112,7 @@ class _SessionAudit:
             except (*READ_ERRORS, CortexError) as error:
                 search.problems.append(describe_failure(file.path, error))
         recurring = list(filter(_is_recurring, self._by_signature.values()))
-        rules = list(read_rule_commands(folder, target.project, search.problems)) if recurring else []
+        rules = list(_read_rule_commands(folder, target.project, search.problems)) if recurring else []
         errors = [self._describe(group, rules) for group in recurring if any(seen.is_quotable for seen in group)]
         errors.sort(key=lambda error: (error.is_gone, -error.sessions))
         if withheld := len(recurring) - len(errors):
@@ -134,7 +150,7 @@ class _SessionAudit:
         sessions = {seen.session for seen in group}
         last_at = max(seen.run.time for seen in group)
         sessions_since = sum(at > last_at for session, at in enumerate(self._last_runs) if session not in sessions)
-        rule = find_rule(rules, find_failed_step(example.command, example.error), example.error)
+        rule = _find_rule(rules, find_failed_step(example.command, example.error), example.error)
         line = self._screen(example.error)
         return RecurringError(
             # The next sentence is often advice, such as how to turn a check off.
@@ -160,3 +176,44 @@ def _is_recurring(group: list[_Occurrence]) -> bool:
     setup = sessions - {seen.session for seen in group if not seen.is_setup}
     failed = {seen.session for seen in group if seen.run.has_failed}
     return len(failed) >= FAILED_SESSIONS_MIN and len(setup) >= ERROR_SESSIONS_MIN and 2 * len(setup) > len(sessions)
+
+
+class RuleCommand(NamedTuple):
+    path: str
+    line: int
+    text: str
+    words: list[str]
+
+
+def _read_rule_commands(folder: Path, project: str, problems: list[str]) -> Iterator[RuleCommand]:
+    """Yield the commands in the code spans and code blocks of the rule files. Add unreadable files to `problems`."""
+    here = build_naming_context(folder, project, shared=False)
+    files, skipped = discovery.discover(here, reads_home=False)
+    problems += [f"cannot read {file.path}: {file.reason}" for file in skipped if file.unread]
+    for file in files:
+        if file.kind in discovery.PASSIVE_KINDS or here.root is None or here.root not in file.path.parents:
+            continue
+        text = rule_imports.read_rules(file.path)
+        public = set(split_private(text)[0].split("\n"))
+        for number, (line, is_code) in enumerate(fences.mark_code(text.split("\n")), start=1):
+            if line not in public:
+                continue
+            code = line.strip().removeprefix("$ ") if is_code else "\n".join(re.findall(r"`([^`]+)`", line))
+            for step in split_steps(code):
+                words = takewhile(lambda word: not word.startswith(_NOT_LITERAL), list_words(step))
+                yield RuleCommand(file.path.relative_to(here.root).as_posix(), number, line, list(words))
+
+
+def _find_rule(rules: list[RuleCommand], step: str, error: str) -> RuleCommand | None:
+    """Return the first rule that shares the longest start with a failed step, if that start explains the error."""
+    words = list_words(step)
+    named = set(ERROR_WORD.findall(error))
+    # A program's name alone, as in "we use `git`", prescribes no command.
+    for count in range(len(words), 1 if len(words) > 1 else 0, -1):
+        start = words[:count]
+        for rule in rules:
+            if rule.words == start or (rule.words[:count] == start and named.intersection(start)):
+                return rule
+        if start[-1] in named:
+            break  # the error is about an argument that no rule has
+    return None

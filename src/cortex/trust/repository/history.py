@@ -1,6 +1,8 @@
 """Reads from git when each file, folder and script of a branch existed."""
 
 import os
+import posixpath
+import re
 import tempfile
 import time
 from collections import defaultdict
@@ -10,19 +12,28 @@ from fnmatch import fnmatchcase
 from functools import cached_property
 from pathlib import Path
 
+import msgspec
 from msgspec import Struct
 
 from cortex.documents.stored.team import TEAM_FOLDER
 from cortex.errors import TimedOut, TooLarge
 from cortex.git.git_layout import is_partial_clone
 from cortex.git.program import Git
-from cortex.trust.repository import branch, scripts
+from cortex.trust.repository import branch
+from cortex.trust.repository.mentions import name_script
 from cortex.trust.repository.removals import ANY_EXTENSION, NEVER, Lifetime, NameHistory
 
 # The table keeps this many removed names. If there are more, the deepest paths are left out.
 REMOVED_MAX = 20_000
 _BATCH_COMMITS = 200
 _MODULE_EXTENSIONS = (".js", ".jsx", ".ts", ".tsx", ".vue", ".svelte")
+
+_KINDS = {"package.json": "npm", "makefile": "make", "gnumakefile": "make", "justfile": "just", ".justfile": "just"}
+_INCLUDED_KINDS = {".mk": "make", ".make": "make", ".just": "just"}
+_MAKE_RULE = re.compile(r"(?m)^(?!\t)([^\n:=#]++):(?!:{0,2}=)")
+_MAKE_VARIABLE = re.compile(r"(?m)^(\w++) *[:?+]*=(.*)")
+_MAKE_REFERENCE = re.compile(r"\$[({](\w+)[)}]")
+_JUST_RECIPE = re.compile(r"(?m)^(?:alias +([\w-]+) *:=|mod\?? +([\w-]+)|@?([\w-]++)[^\n:]*+:(?!=))")
 
 
 class CommitChanges(Struct, array_like=True):
@@ -106,10 +117,10 @@ class HistoryReader:
         return {path: details.split()[2] for details, _, path in rows if _is_listed(path)}
 
     def _list_scripts(self, path: str, blob: str) -> set[str]:
-        if scripts.find_kind(path) is None:
+        if _find_kind(path) is None:
             return set()
         if (path, blob) not in self._scripts:
-            self._scripts[path, blob] = scripts.list_scripts(path, self.read_blob(blob))
+            self._scripts[path, blob] = list_scripts(path, self.read_blob(blob))
         return self._scripts[path, blob]
 
     def read_blob(self, blob: str) -> bytes | None:
@@ -212,3 +223,52 @@ def _select_covered(names: set[str], present: set[str]) -> set[str]:
     patterns = [name.replace("%", "*") for name in present if "%" in name.partition(":")[2]]
     covered = {name for name in names if not present.isdisjoint(_list_parents(name))}
     return covered | {name for name in names if ":" in name and any(fnmatchcase(name, one) for one in patterns)}
+
+
+# The scripts that a Makefile, a justfile or a package.json defines. The files are parsed, never run.
+
+
+def _find_kind(path: str) -> str | None:
+    """Return the kind of scripts that a file defines, or None."""
+    name = path.rpartition("/")[2].lower()
+    if name.startswith("makefile."):
+        return "make"
+    return _KINDS.get(name) or _INCLUDED_KINDS.get(name[name.rfind(".") :])
+
+
+def list_scripts(path: str, content: bytes | None) -> set[str]:
+    """Return a file's scripts as paths. In a name, `%` matches any text, so an unreadable file may define anything."""
+    kind = _find_kind(path) or ""
+    text = (content or b"").decode("utf-8-sig", "replace").replace("\r\n", "\n")
+    if content is None:
+        names = ["%"]
+    elif kind == "npm":
+        names = _list_package_scripts(text)
+    elif kind == "make":
+        names = _list_targets(text)
+    else:
+        names = ["".join(groups) for groups in _JUST_RECIPE.findall(text)]
+    folder, file = posixpath.split(path)
+    if posixpath.splitext(file)[1] in _INCLUDED_KINDS:
+        folder = ""
+    return {posixpath.join(folder, name_script(kind, name)) for name in names if name.isprintable()}
+
+
+def _list_package_scripts(text: str) -> list[str]:
+    try:
+        package = msgspec.json.decode(text, type=dict)
+    except msgspec.DecodeError, RecursionError:
+        return ["%"]
+    scripts = package.get("scripts")
+    return list(scripts) if isinstance(scripts, dict) else []
+
+
+def _list_targets(text: str) -> list[str]:
+    text = text.replace("\\\n", " ")
+    variables = dict(_MAKE_VARIABLE.findall(text))
+    targets: list[str] = []
+    for word in {word for rule in _MAKE_RULE.findall(text) for word in rule.split()}:
+        reference = _MAKE_REFERENCE.fullmatch(word)
+        targets += variables.get(reference[1], "").split() if reference else [word]
+    # A rule for `%` alone usually swallows extra arguments.
+    return [target for target in targets if target != "%" and not target.startswith(".")]

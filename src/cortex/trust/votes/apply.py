@@ -10,7 +10,7 @@ from typing import Any
 
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden, IdConflict, KeyNotValid, NotFound, WrongLog
-from cortex.trust.votes import events, policy, verdicts, vote_weights
+from cortex.trust.votes import events, policy, verdicts
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import (
     AdminRotated,
@@ -125,7 +125,7 @@ def _apply_vote(tx: Tx, log: Log, signed: Signed, event: Ballot, rules: Policy, 
     _check_key(tx, event.key, event.agent)
     agent = verdicts.require_agent(tx, event.agent)
     day = verdicts.to_day(ts)
-    weight = vote_weights.compute_weight_e6(rules, agent.level, *verdicts.decay_evidence(agent, rules, day))
+    weight = policy.compute_weight_e6(rules, agent.level, *verdicts.decay_evidence(agent, rules, day))
     leaf = append(tx, log, signed, ts, weight)
     verdicts.apply_vote(tx, rules, event, weight, vouched=agent.vouched, leaf=leaf.idx, ts=ts)
     return Applied(leaf.idx, leaf.ts, leaf.hash, leaf.data, weight, level=agent.level)

@@ -1,14 +1,16 @@
 """Checkpoint signing for the vote ledger: after a number of leaves, after an interval, or on demand."""
 
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from cortex.db.connect import Tx
-from cortex.errors import Corrupt, KeyNotValid
+from cortex.base import limits
+from cortex.db.connect import Tx, query_value
+from cortex.errors import Corrupt, Invalid, KeyNotValid
+from cortex.ledger import checkpoint as notes
 from cortex.ledger.checkpoint import Checkpoint, sign
 from cortex.ledger.checkpoint_signing import find_current_note, is_due
 from cortex.ledger.node_key import NodeKey
-from cortex.trust.votes import batch_signatures
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.log import Log
 
@@ -32,7 +34,7 @@ def seal_if_due(tx: Tx, log: Log, key: NodeKey, last: CheckpointState, *, leaves
     if is_due(log.ts, log.size, last.at, last.size, leaves=leaves, seconds=seconds):
         seal(tx, log, key)
     else:
-        batch_signatures.sign_new(tx, log, key)
+        _sign_new(tx, log, key)
 
 
 def seal(tx: Tx, log: Log, key: NodeKey) -> str:
@@ -49,7 +51,7 @@ def seal(tx: Tx, log: Log, key: NodeKey) -> str:
             "restore the correct key file, or switch to this key with `cortex vote-ledger init` and the admin key",
         )
     _ensure_row(tx)
-    batch_signatures.sign_new(tx, log, key)
+    _sign_new(tx, log, key)
     root = log.root
     note = sign(Checkpoint(log.origin, log.size, root), key.load_signer(log.origin))
     tx.execute("UPDATE vote_seal SET checkpoints = checkpoints + 1, sealed_size = ?, sealed_at = ?", (log.size, log.ts))
@@ -82,3 +84,38 @@ def seal_for_export(tx: Tx, log: Log, key: NodeKey) -> str:
         if (last := logs.open_log(tx).find_last_checkpoint()) is None:
             raise
         return last[0]
+
+
+def _sign_new(tx: Tx, log: Log, key: NodeKey) -> None:
+    """Sign the unsigned batches. Skip those before the last restore, when the log may have had another key."""
+    if log.votes < limits.VOTE_BATCH_LEAVES:
+        return
+    if not query_value(tx, "SELECT signature IS NULL FROM vote_merkle_roots ORDER BY id DESC LIMIT 1"):
+        return
+    rows: list[Any] = tx.execute(
+        "SELECT id, vote_start_id, vote_end_id, root_hash FROM vote_merkle_roots WHERE signature IS NULL AND"
+        " vote_end_id > (SELECT coalesce(max(id), 0) FROM vote_ledger WHERE kind <> 'vote' AND kind = 'restored')"
+    ).fetchall()
+    if rows and key.vkey(log.origin) == log.vkey:
+        signer = key.load_signer(log.origin)
+        signed = [(notes.sign_text(_format_body(log.origin, *batch), signer), number) for number, *batch in rows]
+        tx.executemany("UPDATE vote_merkle_roots SET signature = ? WHERE id = ?", signed)
+
+
+def find_forged(tx: Tx, origin: str, after: int, vkey_at: Callable[[int], str | None]) -> Iterator[int]:
+    rows: Any = tx.execute(
+        "SELECT id, signature, vote_start_id, vote_end_id, root_hash FROM vote_merkle_roots"
+        " WHERE signature IS NOT NULL AND vote_end_id > ?",
+        (after,),
+    )
+    for number, note, first, last, root in rows:
+        try:
+            signed = notes.verify_text(note, [vkey_at(last) or ""])
+        except Corrupt, Invalid:
+            signed = None
+        if signed != _format_body(origin, first, last, root):
+            yield number
+
+
+def _format_body(origin: str, first: int, last: int, root: bytes) -> str:
+    return f"cortex-vote-batch/v1\n{origin}\n{first}\n{last}\n{notes.encode_base64(root)}\n"

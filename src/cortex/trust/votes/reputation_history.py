@@ -9,11 +9,10 @@ from msgspec import Meta, Struct
 from cortex.base import times
 from cortex.base.result import Result
 from cortex.db.connect import Tx
-from cortex.trust.votes import policy, vote_weights
+from cortex.trust.votes import policy
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.policy import Policy
+from cortex.trust.votes.policy import UNIT, Policy
 from cortex.trust.votes.verdicts import to_day
-from cortex.trust.votes.vote_weights import UNIT
 
 # The maximum number of days with changes to read, and the number of extra points that show decay.
 CAREER_DAYS_MAX = 1_000
@@ -73,7 +72,7 @@ def _build_milestones(
     for day in days:
         gained = earned.get(day, _DailyEvidence(day, 0, 0, 0, 0))
         standing = [
-            vote_weights.fade(evidence, day - since, rules.half_life_days) + gain
+            policy.fade(evidence, day - since, rules.half_life_days) + gain
             for evidence, gain in ((pro, gained.pro), (con, gained.con))
         ]
         if day in earned:
@@ -85,8 +84,8 @@ def _build_milestones(
             Milestone(
                 at=at,
                 level=level,
-                reputation=vote_weights.compute_reputation_e6(rules, level, *standing) / UNIT,
-                weight=vote_weights.compute_weight_e6(rules, level, *standing) / UNIT,
+                reputation=policy.compute_reputation_e6(rules, level, *standing) / UNIT,
+                weight=policy.compute_weight_e6(rules, level, *standing) / UNIT,
                 agreed=gained.agreed,
                 disagreed=gained.disagreed,
             )

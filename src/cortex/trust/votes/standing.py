@@ -4,11 +4,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from cortex.db.connect import Tx
-from cortex.trust.votes import policy, tally, verdicts, vote_weights
+from cortex.trust.votes import policy, tally, verdicts
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.policy import Policy
+from cortex.trust.votes.policy import UNIT, Policy
 from cortex.trust.votes.tally import Sums, Verdict
-from cortex.trust.votes.vote_weights import UNIT
 
 # The advice for a vote without weight. The MCP output replaces this exact text.
 VOUCHING = "`cortex agent trust` vouches for it"
@@ -164,7 +163,7 @@ def read_agent_standing(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
     return AgentStanding(
         name=name,
         level=stored.level,
-        reputation=vote_weights.compute_reputation_e6(rules, stored.level, pro, con) / UNIT,
+        reputation=policy.compute_reputation_e6(rules, stored.level, pro, con) / UNIT,
         weight=_compute_next_weight(rules, stored.level, pro, con) / UNIT,
         evidence_for=pro / UNIT,
         evidence_against=con / UNIT,
@@ -175,7 +174,7 @@ def read_agent_standing(tx: Tx, log: Log, name: str, now: str) -> AgentStanding:
 def _compute_next_weight(rules: Policy, level: str, pro: int, con: int) -> int:
     if rules.rule == "linear":
         return 0 if level == "revoked" else UNIT // 10
-    return vote_weights.compute_weight_e6(rules, level, pro, con)
+    return policy.compute_weight_e6(rules, level, pro, con)
 
 
 _STANDING = (

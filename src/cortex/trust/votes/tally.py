@@ -6,8 +6,7 @@ from typing import Literal, cast
 from msgspec import Struct
 
 from cortex.base.plurals import format_count
-from cortex.trust.votes.policy import Policy
-from cortex.trust.votes.vote_weights import UNIT, compute_weight_e6
+from cortex.trust.votes.policy import UNIT, Policy, compute_weight_e6
 
 Verdict = Literal["none", "contested", "verified", "disputed"]
 

@@ -7,11 +7,10 @@ from typing import Any
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.errors import NotFound
-from cortex.trust.votes import tally, vote_weights
+from cortex.trust.votes import policy, tally
 from cortex.trust.votes.events import Ballot
-from cortex.trust.votes.policy import VOUCHED, Policy
+from cortex.trust.votes.policy import UNIT, VOUCHED, Policy
 from cortex.trust.votes.tally import Sums
-from cortex.trust.votes.vote_weights import UNIT
 
 _LAST = times.parse(times.LAST)
 _DECIDED = {"verified": 1, "disputed": -1}
@@ -71,8 +70,8 @@ def find_agent_like(tx: Tx, name: str) -> str | None:
 def decay_evidence(stored: Agent, rules: Policy, day: int) -> tuple[int, int]:
     days = day - stored.day
     return (
-        vote_weights.fade(stored.for_e6, days, rules.half_life_days),
-        vote_weights.fade(stored.against_e6, days, rules.half_life_days),
+        policy.fade(stored.for_e6, days, rules.half_life_days),
+        policy.fade(stored.against_e6, days, rules.half_life_days),
     )
 
 
@@ -100,7 +99,7 @@ def lower_trust(tx: Tx, rules: Policy, name: str, level: str, ts: str) -> None:
     """Cap the weight of an agent's current votes at the initial weight of its new trust level."""
     revoked = level == "revoked"
     vouched = level in VOUCHED
-    max_weight = vote_weights.compute_weight_e6(rules, level, 0, 0) if vouched else 0
+    max_weight = policy.compute_weight_e6(rules, level, 0, 0) if vouched else 0
     rows: list[Any] = tx.execute(
         "SELECT fact, digest, vote, weight_e6, vouched, counted FROM vote_current WHERE agent = ?"
         " ORDER BY fact, digest",
@@ -184,7 +183,7 @@ def _reverse_evidence(tx: Tx, rules: Policy, fact: str, digest: bytes, day: int)
         (fact, digest),
     ).fetchall()
     for name, agreed, amount, since in rows:
-        remaining = vote_weights.fade(amount, day - since, rules.half_life_days)
+        remaining = policy.fade(amount, day - since, rules.half_life_days)
         _add_evidence(tx, rules, name, agreed, -remaining, day)
     tx.execute("UPDATE vote_judged SET amount_e6 = 0 WHERE fact = ? AND digest = ?", (fact, digest))
 

@@ -12,9 +12,7 @@ from cortex.errors import Corrupt, CortexError, Invalid, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 from cortex.ledger.checkpoint import Checkpoint
 from cortex.trust.witness_server.state import CosignDecision, WitnessState
-from cortex.trust.witnesses import trust_file
 from cortex.trust.witnesses.cosignature import WitnessSigner
-from cortex.trust.witnesses.trust_file import TrustedKey
 
 TEXT = "text/plain; charset=utf-8"
 SIZE = "text/x.tlog.size"
@@ -30,6 +28,12 @@ _STATUSES = {
     "forked": HTTPStatus.UNPROCESSABLE_ENTITY,
     "unproven": HTTPStatus.UNPROCESSABLE_ENTITY,
 }
+
+TRUST_NAMES_MAX = 256
+
+_CONTROL = re.compile("[\x00-\x08\x0b-\x1f\x7f]")
+_BLANK = re.compile("[ \t]+")
+_OTHER_LINES = ("genesis", "witness", "group", "quorum", "threshold")
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +64,7 @@ class AcceptedLogs:
             content = read_start(self._path, limits.TRUST_FILE_BYTES_MAX + 1)
             known, logs = self._read
             if content != known:
-                logs = trust_file.parse_logs(content.decode())
+                logs = parse_logs(content.decode())
                 self._read = content, logs
         except (OSError, UnicodeDecodeError, Invalid) as error:
             # Do not fall back to the previous contents, since the edit may have been meant to remove a key.
@@ -153,3 +157,57 @@ def _find_signing_key(note: str, vkeys: list[str]) -> str | None:
     names = {(line.name, line.key_id) for line in checkpoints.parse(note)[1]}
     keys = [(vkey, checkpoints.parse_vkey(vkey)) for vkey in vkeys]
     return next(vkey for vkey, key in keys if (key.name, key.key_id) in names)
+
+
+# The parser for trust files, which list the logs that a witness accepts. Lines meant for verifiers (C2SP tlog-policy)
+# are ignored here, and only `verify.py` reads them. The output of `cortex vote-ledger checkpoint` is therefore a valid
+# trust file.
+
+
+@dataclass(frozen=True, slots=True)
+class TrustedKey:
+    """A trusted signing key of a log. `name` is the log's origin."""
+
+    name: str
+    vkey: str
+
+
+def parse_logs(text: str) -> tuple[TrustedKey, ...]:
+    if len(text) > limits.TRUST_FILE_BYTES_MAX:
+        raise Invalid(
+            f"the trust file is too long: {len(text)} characters", f"the limit is {limits.TRUST_FILE_BYTES_MAX}"
+        )
+    logs: list[TrustedKey] = []
+    known: set[tuple[str, bytes]] = set()
+    for number, line in enumerate(text.split("\n"), start=1):
+        try:
+            words = _split_words(line)
+            if words and words[0] == "log":
+                logs.append(_parse_log_line(words[1:], known))
+            elif words and words[0] not in _OTHER_LINES:
+                lines = ", ".join(("log", *_OTHER_LINES))
+                raise Invalid(f"unknown keyword {ascii(words[0])[:80]}", f"start each line with one of: {lines}")
+        except Invalid as error:
+            raise Invalid(f"line {number}: {error.message}", error.hint) from None
+    return tuple(logs)
+
+
+def _split_words(line: str) -> list[str]:
+    control = _CONTROL.search(line)
+    if control is not None:
+        raise Invalid(f"unexpected control character U+{ord(control[0]):04X}", "use LF line endings, spaces and tabs")
+    stripped = line.strip(" \t")
+    return [] if not stripped or stripped.startswith("#") else _BLANK.split(stripped)
+
+
+def _parse_log_line(words: list[str], known: set[tuple[str, bytes]]) -> TrustedKey:
+    if len(words) not in {1, 2}:
+        raise Invalid(f"expected 1 or 2 words after `log`, got {len(words)}", "the form is log <vkey> [<url>]")
+    key = checkpoints.parse_vkey(words[0])
+    # A node signs all its logs with one key, so only the same key under the same origin is a duplicate.
+    if (key.name, key.public) in known:
+        raise Invalid("duplicate key", "list each key once")
+    if len(known) >= TRUST_NAMES_MAX:
+        raise Invalid(f"more than {TRUST_NAMES_MAX} logs", "split the file")
+    known.add((key.name, key.public))
+    return TrustedKey(key.name, words[0])

@@ -16,7 +16,7 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.system import files
 from cortex.base.system.file_lock import hold_lock
-from cortex.base.system.syncing import sync_handle
+from cortex.base.system.files import sync_handle
 from cortex.errors import Corrupt, CortexError, Unavailable
 from cortex.ledger import checkpoint as checkpoints
 

@@ -135,7 +135,7 @@ class HistoryWorld(TeamWorld):
         self._launched: list[list[str]] = []
 
     def start_team(self) -> None:
-        self._patch.setattr("cortex.client.retries.RETRY_PAUSES_SECONDS", (0,))
+        self._patch.setattr("cortex.client.client.RETRY_PAUSES_SECONDS", (0,))
         self.host = start_host(self.kind, self.root / "server", self._cleanup)
         self.gateway = Gateway(self.host.url)
         self._cleanup.callback(self.gateway.close)

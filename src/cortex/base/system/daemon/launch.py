@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import msgspec
+from msgspec import Struct
 
 from cortex.base import channel, module_path
 from cortex.base.system.daemon.files import DaemonFiles
-from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
 from cortex.errors import TimedOut
 
 if TYPE_CHECKING:
@@ -119,3 +119,18 @@ def _make_environment() -> dict[str, str]:
         installed = [folder for folder in folders if folder == own or folder.name == "site-packages"]
         environ["PYTHONPATH"] = os.pathsep.join(map(str, installed))
     return environ
+
+
+# The two MessagePack messages that every background process supports. They never change, so that any version can stop
+# any other.
+
+
+class Greeting(Struct, frozen=True):
+    """The first message on a connection. The process does not time out as idle while a connection is open."""
+
+    pid: int
+    build: int
+
+
+# Stops the process. The connection closes once the process has exited.
+STOP_ORDER = msgspec.msgpack.encode({"type": "stop"})

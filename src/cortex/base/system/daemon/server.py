@@ -15,7 +15,7 @@ import msgspec
 from cortex.base.system import file_lock, machine, mount_views
 from cortex.base.system.daemon import endpoint
 from cortex.base.system.daemon.files import DaemonFiles
-from cortex.base.system.daemon.handshake import STOP_ORDER, Greeting
+from cortex.base.system.daemon.launch import STOP_ORDER, Greeting
 
 LOG_BYTES_MAX = 1 << 20
 CHECK_SECONDS = 0.5

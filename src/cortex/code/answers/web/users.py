@@ -2,10 +2,12 @@
 
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from typing import NamedTuple
 
+from cortex.base.sensitive.secret_files import is_secret_file
 from cortex.code.answers.common_names import drop_other_receivers, is_test_helper
 from cortex.code.answers.entry_points import AMBIENT_KINDS, COMPUTED_URL, UNCALLED, OpenEntry, classify_entry
 from cortex.code.answers.inquiry import Inquiry, make_file_unit_id
@@ -14,7 +16,6 @@ from cortex.code.answers.steps import GUESSES_FOLLOWED_MAX, UnitStep, merge_edge
 from cortex.code.answers.text_search import find_files, find_lines
 from cortex.code.answers.web.patterns import UrlFit
 from cortex.code.answers.web.routes import WebRoute
-from cortex.code.answers.web.templates import TemplateTable, is_template, name_template
 from cortex.code.answers.web.views import ViewFinder, find_unit_at, read_code
 from cortex.code.resolve.edges import CodeEdge
 from cortex.code.testing import is_fixture, is_test_case, is_test_code, is_test_file
@@ -38,6 +39,17 @@ _CONTEXT_FORM = r"\b(?:g|request|state|current_app)\.(?!user)[a-z]\w*"
 _FORM_MEMBER = re.compile(r"(Form|Serializer|Schema|Filter|View|ViewSet|Meta)\.\w+$")
 _MODEL_BASES = ("Model", "Base", "Query", "QuerySet", "AbstractUser", "AbstractBaseUser")
 _PLAIN_BASES = frozenset({"object", "ABC", "Generic", "Protocol", "NamedTuple", "Enum", "Exception"})
+
+_TEMPLATE = re.compile(r"(^|/)(templates|jinja2)/.*\.(txt|xml|md|js|json|css|svg|eml)$|\.(html?|j2|jinja2?)$")
+# The templates of any language. A page outside such a folder may be mere documentation.
+_ANY_TEMPLATE = re.compile(
+    r"(^|/)(templates|jinja2|views)/.*\.(html?|txt|xml|eml)$"
+    r"|\.(j2|jinja2?|mako|erb|haml|slim|ejs|pug|hbs|njk|twig|tmpl|gohtml|cshtml|jsp|ftl)$"
+)
+_FOLDER = re.compile(r"(?:^|/)(?:templates|jinja2)/(.*)")
+_TAG = re.compile(r"\{[{%](?:(?!\{[{%]).)*?[%}]\}", re.DOTALL)
+_STRING = re.compile(r"""["']([^"'\n]*)["']""")
+_NAME = re.compile(r"\.?[^\W\d]\w*")
 
 
 class SymbolUsers(NamedTuple):
@@ -355,7 +367,7 @@ class WebUsers:
 
     def _add_renderers(self, unit_id: UnitId, templates: Iterable[str], users: SymbolUsers) -> None:
         for path in sorted(templates):
-            template = name_template(path)
+            template = _name_template(path)
             stem = posixpath.basename(template).partition(".")[0]
             renderers = list(self._search_code(unit_id, stem, rf"""["']{re.escape(template)}["']""", "template"))
             # Django's generic views derive the template's name from their model.
@@ -379,3 +391,48 @@ def _is_imported(inquiry: Inquiry, package: str) -> bool:
     statement = re.compile(rf"^[ \t]*(?:from|import) {package}\b", re.MULTILINE)
     paths = (path for path in find_files(inquiry, [package]) if path.endswith(".py") and not is_test_code(path))
     return any(statement.search(inquiry.read_text(path)) for path in paths)
+
+
+class TemplateTable:
+    """The templates of a tree. It lasts until the tree changes."""
+
+    def __init__(self, inquiry: Inquiry) -> None:
+        self._users: dict[str, set[str]] = defaultdict(set)
+        self._includers: dict[str, set[str]] = defaultdict(set)
+        for path in inquiry.iterate_until_deadline(filter(_TEMPLATE.search, inquiry.view.files)):
+            if is_secret_file(path):
+                continue
+            code = "\n".join(_TAG.findall(inquiry.read_text(path)))
+            for name in _STRING.findall(code):
+                self._includers[name.removeprefix("./")].add(path)
+            for name in _NAME.findall(_STRING.sub("", code)):
+                self._users[name].add(path)
+
+    def list_users(self, name: str) -> list[str]:
+        """List the templates that use a tag, a filter or an `.attribute`, and those that include or extend them."""
+        return self.add_includers(self._users.get(name, ()))
+
+    def add_includers(self, paths: Iterable[str]) -> list[str]:
+        users = sorted(paths)
+        for path in users:  # the list grows
+            users += sorted(self._includers.get(_name_template(path), set()).difference(users))
+        return users
+
+    def is_included(self, path: str) -> bool:
+        return _name_template(path) in self._includers
+
+
+def is_template(inquiry: Inquiry, path: str, *, is_python_site: bool) -> bool:
+    if is_secret_file(path) or path.startswith(("doc/", "docs/", ".")):
+        return False
+    if _ANY_TEMPLATE.search(path):
+        return True
+    if not is_python_site or not _TEMPLATE.search(path):
+        return False
+    return bool(_FOLDER.search(path) or _TAG.search(inquiry.read_text(path)))
+
+
+def _name_template(path: str) -> str:
+    """Return the name by which code loads a template."""
+    below = _FOLDER.search(path)
+    return below[1] if below else path.rpartition("/")[2]

@@ -9,8 +9,8 @@ from posixpath import dirname
 from cortex.code.form import keys
 from cortex.code.form.scopes import ScopeFlag
 from cortex.code.languages.library import index_results, split_names
-from cortex.code.languages.paths import count_shared_folders, join_path, list_ancestors
 from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import count_shared_folders, join_path, list_ancestors
 from cortex.code.syntax.decoding import decode_source
 
 # The keys under which the index finds a file by its package clause.

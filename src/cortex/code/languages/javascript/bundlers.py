@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from functools import cached_property
 from posixpath import dirname
 
-from cortex.code.languages.paths import join_path, list_ancestors
-from cortex.code.languages.tree_view import TreeView
+from cortex.code.languages.tree_view import TreeView, join_path, list_ancestors
 from cortex.code.syntax.decoding import decode_source
 
 CONFIGURATION_CHARS_MAX = 64 * 1024

@@ -6,7 +6,8 @@ from collections.abc import Collection, Iterator
 
 from tree_sitter import Node
 
-from cortex.code.languages.comments import read_doc_comment
+from cortex.base import fences
+from cortex.code.languages.comments import read_doc_comment, strip_markers
 from cortex.code.languages.outlines.outline import OutlineEntry
 from cortex.code.syntax.parsing import parse_source
 
@@ -19,6 +20,39 @@ _CSS_RULES = frozenset({"rule_set", "media_statement", "supports_statement", "ke
 _TABLES = frozenset({"table", "table_array_element"})
 _KEYED = _TABLES | {"pair", "block_mapping_pair", "flow_pair"}
 _LISTS = frozenset({"array", "block_sequence", "flow_sequence"})
+
+_SUMMARY_BYTES_MAX = 500
+_BLOCK = re.compile(
+    rb"""
+      \A---\n (?s:.*?) ^---$                                                 # front matter
+    | %b
+    | ^<!-- (?s:.*?) (?: --> | \Z )
+    | ^[ ]{0,3} (?P<hashes>\#{1,6}) [ \t]++ (?P<title>.*)
+    | ^(?P<underlined>[^-*+>|<\s].*+) \n (?P<underline>=++|--++) [ \t]*+$
+    """
+    % fences.BLOCK.encode(),
+    re.MULTILINE | re.VERBOSE,
+)
+_FIRST_PARAGRAPH = re.compile(rb"\s*+((?:[^\s#`~<|].*\n?)*)")
+
+_NAME = rb"""(?: [\w$\x80-\xff]+ | "[^"\n]+" | `[^`\n]+` | \[[^\]\n]+\] )"""
+_TOKEN = re.compile(
+    rb"""
+      (?P<comment> (?:--.*\n?)++ | /\* (?s:.*?) (?:\*/\n?|\Z) )
+    | ' (?: \\'(?=\w) | \\\\ | [^'] )*+ '? | "[^"\n]*"
+    | \b (?:AS|DO) \s*+ (?P<quote>\$\w*\$) (?s:.*?) (?:(?P=quote)|\Z)
+    | \b CREATE \s++ (?:[^\s;(]++\s++){0,6}?
+      (?P<kind> TABLE|VIEW|INDEX|TRIGGER|FUNCTION|PROCEDURE|TYPE|SEQUENCE|SCHEMA|DOMAIN|POLICY ) \s++
+      (?:CONCURRENTLY\s+)?+ (?:IF\s+NOT\s+EXISTS\s+)?+ (?!ON\b) (?:%b\.)* (?P<name>%b)
+    | \b END \s+ (?:IF|LOOP|WHILE|REPEAT) \b
+    | \b (?P<open> BEGIN(?!\s+TRAN) | CASE ) \b
+    | \b (?P<close> END(?:\s+CASE)? ) \b
+    | (?P<stop> ; | ^GO$ | ^DELIMITER\b )
+    """
+    % (_NAME, _NAME),
+    re.IGNORECASE | re.MULTILINE | re.VERBOSE,
+)
+_ROUTINES = frozenset({"function", "procedure", "trigger"})
 
 
 def read_shell(source: bytes) -> Iterator[OutlineEntry]:
@@ -90,3 +124,52 @@ def _walk(root: Node, leaves: Collection[str]) -> Iterator[Node]:
 
 def _read_text(source: bytes, node: Node | None) -> str:
     return "" if node is None else source[node.start_byte : node.end_byte].decode(errors="replace")
+
+
+def read_markdown(source: bytes) -> list[OutlineEntry]:
+    """Return a section for each heading. A section ends at the next heading of the same or a higher level."""
+    sections: list[OutlineEntry] = []
+    open_sections: list[tuple[int, int]] = []
+    for block in _BLOCK.finditer(source):
+        title = block["title"] or block["underlined"]
+        if not title:
+            continue
+        level = len(block["hashes"]) if block["hashes"] else 1 + block["underline"].startswith(b"-")
+        while open_sections and open_sections[-1][0] >= level:
+            _, index = open_sections.pop()
+            sections[index] = sections[index]._replace(end=block.start())
+        name = re.sub(r" #+$", "", title.decode().strip())
+        paragraph = _FIRST_PARAGRAPH.match(source, block.end(), block.end() + _SUMMARY_BYTES_MAX)
+        summary = paragraph[1].decode(errors="ignore").strip() if paragraph else ""
+        open_sections.append((level, len(sections)))
+        sections.append(OutlineEntry("section", name, block.start(), len(source), f"{'#' * level} {name}", summary))
+    return sections
+
+
+# The objects that a SQL file creates, found by scanning its tokens. The SQL grammar is not used, because it loses all
+# statements after unknown syntax such as a SQLite trigger.
+
+
+def read_sql(source: bytes) -> Iterator[OutlineEntry]:
+    position = 0
+    comment = None
+    while token := _TOKEN.search(source, position):
+        position = token.end()
+        if token["name"]:
+            kind = token["kind"].decode().lower()
+            position = _find_end(source, position, has_body=kind in _ROUTINES)
+            name = token["name"].decode().strip('"`[]')
+            above = comment[0].decode().strip() if comment and comment.end() == token.start() else ""
+            signature = source[token.start() : position].partition(b"\n")[0].decode().rstrip("(; ")
+            yield OutlineEntry(kind, name, token.start(), position, signature, strip_markers(above).strip())
+        comment = token if token["comment"] else None
+
+
+def _find_end(source: bytes, start: int, *, has_body: bool) -> int:
+    depth = 0
+    for token in _TOKEN.finditer(source, start):
+        if has_body:
+            depth += bool(token["open"]) - bool(token["close"])
+        if depth <= 0 and (token["stop"] or token["name"]):
+            return token.end() if token[0] == b";" else token.start()
+    return len(source)

@@ -1,8 +1,8 @@
 """Name resolution rules for PHP. Names resolve by namespace, regardless of a file's location or how it is loaded."""
 
 from cortex.code.languages.library import index_results, split_names
-from cortex.code.languages.paths import join_path, list_ancestors
 from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import join_path, list_ancestors
 
 # Methods that the language calls through its own interfaces.
 _STANDARD_METHODS = split_names(

@@ -9,9 +9,8 @@ from typing import NamedTuple
 from tree_sitter import Node
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
 from cortex.code.form.builder import DOCSTRING_LENGTH_MAX, SIGNATURE_LENGTH_MAX
-from cortex.code.form.expressions import OPAQUE
+from cortex.code.form.expressions import OPAQUE, find_last_name
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ParameterKind, ScopeFlag
 from cortex.code.languages.python.annotations import TYPE_CONSTRUCTORS, AnnotationLowering

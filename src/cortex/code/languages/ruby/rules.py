@@ -3,8 +3,8 @@
 from posixpath import dirname
 
 from cortex.code.languages.library import index_results, split_names
-from cortex.code.languages.paths import join_path, list_ancestors
 from cortex.code.languages.rules import LanguageRules
+from cortex.code.languages.tree_view import join_path, list_ancestors
 
 KERNEL_METHODS = split_names("""
     abort block_given? catch exit fail format freeze loop p pp print printf puts raise rand require sleep sprintf

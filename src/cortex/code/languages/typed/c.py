@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from msgspec.structs import replace
 from tree_sitter import Node
@@ -12,7 +12,6 @@ from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.lowering import ERROR_LINES_MAX, list_code_children
 from cortex.code.form.scopes import ScopeFlag, Visibility
 from cortex.code.languages.expression_lowering import find_children
-from cortex.code.languages.typed.c_declarators import Declarator, read_declarator, split_qualifiers
 from cortex.code.languages.typed.conditionals import ConditionalLowering
 from cortex.code.languages.typed.lowering import TypedLowering, extend_unit, lower_literal
 from cortex.code.languages.typed.nodes import find_child, first_child, get_field, last_child
@@ -22,6 +21,8 @@ from cortex.code.units import ParsedFile, Unit
 _MACRO_CALL = re.compile(rb"_*[A-Z][A-Z0-9_]*\s*\(.*\)", re.DOTALL)
 _FACTORIES = ("make_unique", "make_shared")
 _TYPE_KINDS = {"class_specifier": "class", "enum_specifier": "enum"}
+
+_LAYERS = ("function_declarator", "pointer_declarator", "reference_declarator", "array_declarator")
 
 
 class CLowering(ConditionalLowering):
@@ -78,7 +79,7 @@ class CLowering(ConditionalLowering):
         return base
 
     def on_type_descriptor(self, node: Node) -> int:
-        return self.apply_layers(self.lower_type_field(node), read_declarator(get_field(node, "declarator")).layers)
+        return self.apply_layers(self.lower_type_field(node), _read_declarator(get_field(node, "declarator")).layers)
 
     def declare_parameters(self, function: Node | None) -> None:
         parameters = get_field(function, "parameters")
@@ -87,7 +88,7 @@ class CLowering(ConditionalLowering):
                 continue
             declarator = get_field(parameter, "declarator")
             default = get_field(parameter, "default_value")
-            name = parameter if parameter.type == "identifier" else read_declarator(declarator).name
+            name = parameter if parameter.type == "identifier" else _read_declarator(declarator).name
             before, _, after = self.text(parameter).partition("=")[0].rpartition(self.text(name) or "=")
             self.declare_parameter(
                 name,
@@ -191,7 +192,7 @@ class CLowering(ConditionalLowering):
         element = self.builder.element(self.lower_field(node, "right"))
         with self.builder.block(loop=True):
             self.declare_bindings(
-                read_declarator(get_field(node, "declarator")).name, self.lower_type_field(node) or element
+                _read_declarator(get_field(node, "declarator")).name, self.lower_type_field(node) or element
             )
             self.lower_field(node, "body")
 
@@ -205,7 +206,7 @@ class CLowering(ConditionalLowering):
     def on_catch_clause(self, node: Node) -> None:
         with self.builder.block():
             for parameter in list_code_children(get_field(node, "parameters")):
-                self.declare_local(read_declarator(get_field(parameter, "declarator")).name, self.lower(parameter))
+                self.declare_local(_read_declarator(get_field(parameter, "declarator")).name, self.lower(parameter))
             self.lower_field(node, "body")
 
     def on_case_statement(self, node: Node) -> None:
@@ -234,7 +235,7 @@ class CLowering(ConditionalLowering):
     # Declarations
 
     def read_modifiers(self, node: Node) -> list[str]:
-        function = read_declarator(get_field(node, "declarator")).function
+        function = _read_declarator(get_field(node, "declarator")).function
         words = find_children(node, "storage_class_specifier") + find_children(function, "virtual_specifier")
         return [self.text(word) for word in words]
 
@@ -289,7 +290,7 @@ class CLowering(ConditionalLowering):
         parent = node.parent
         if body is None:
             return self.lower_type(tag)
-        declared = read_declarator(get_field(parent, "declarator")).name
+        declared = _read_declarator(get_field(parent, "declarator")).name
         alias = declared if parent and parent.type == "type_definition" else None
         if tag is None and (declared is None or (alias is None and node.type == "enum_specifier")):
             return self.lower(body)
@@ -325,7 +326,7 @@ class CLowering(ConditionalLowering):
     def _link_positions(self, body: Node, type_names: list[str]) -> None:
         """Connect each possible function pointer field to the values that initializer lists store at its position."""
         fields = [
-            (field, read_declarator(declarator))
+            (field, _read_declarator(declarator))
             for field in find_children(body, "field_declaration")
             for declarator in field.children_by_field_name("declarator")
         ]
@@ -354,7 +355,7 @@ class CLowering(ConditionalLowering):
     def on_type_definition(self, node: Node) -> None:
         base = self.lower_type_field(node)
         type_node = get_field(node, "type")
-        declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
+        declarators = [_read_declarator(child) for child in node.children_by_field_name("declarator")]
         tag = get_field(type_node, "name") if type_node and type_node.type.endswith("_specifier") else None
         names_the_body = tag is None and get_field(type_node, "body") is not None
         for declarator in declarators[names_the_body:]:
@@ -368,7 +369,7 @@ class CLowering(ConditionalLowering):
                 )
 
     def on_function_definition(self, node: Node) -> None:
-        declarator = read_declarator(get_field(node, "declarator"))
+        declarator = _read_declarator(get_field(node, "declarator"))
         body = get_field(node, "body") or find_child(node, "try_statement")
         if declarator.function is None or declarator.name is None or self.builder.unit.kind == "macro":
             self.lower_children(body)
@@ -409,7 +410,7 @@ class CLowering(ConditionalLowering):
     @contextmanager
     def enter_qualifiers(self, name: Node | None) -> Iterator[None]:
         """Open the class `Cart` for the definition of `Cart::total`."""
-        qualifiers = split_qualifiers(name)[0]
+        qualifiers = _split_qualifiers(name)[0]
         owners = list[int]()
         for qualifier in qualifiers:
             owners.append(self.lower_path(qualifier, owners[-1] if owners else None))
@@ -428,7 +429,7 @@ class CLowering(ConditionalLowering):
         self._template_parameters = []
 
     def on_declaration(self, node: Node) -> None:
-        declarators = [read_declarator(child) for child in node.children_by_field_name("declarator")]
+        declarators = [_read_declarator(child) for child in node.children_by_field_name("declarator")]
         is_local = self.builder.scope.kind == "function" or self.builder.block_index
         if declarators and declarators[0].function and not is_local:
             self._define(node, declarators[0], None)
@@ -507,3 +508,42 @@ def _find_real_errors(root: Node, source: bytes) -> Iterator[int]:
         before = node.prev_sibling if node.is_missing and node.type == ";" else None
         if not broken and not (before and _MACRO_CALL.fullmatch(source, *before.byte_range)):
             yield node.start_point[0] + 1
+
+
+class Declarator(NamedTuple):
+    """A parsed declarator. `layers` are listed outermost first, the order in which they apply to the base type."""
+
+    name: Node | None
+    layers: list[Node]
+    value: Node | None
+
+    @property
+    def function(self) -> Node | None:
+        """The layer with the parameters, if the name is a function and not a pointer to one."""
+        return self.layers[-1] if self.layers and self.layers[-1].type.endswith("function_declarator") else None
+
+
+def _read_declarator(node: Node | None) -> Declarator:
+    layers = []
+    value = get_field(node, "value")
+    while node is not None and node.type.endswith("_declarator") and node.type != "structured_binding_declarator":
+        if node.type.endswith(_LAYERS):
+            layers.append(node)
+        if node.type.endswith(("parenthesized_declarator", "reference_declarator", "variadic_declarator")):
+            node = last_child(node)
+        else:
+            node = first_child(node) if node.type == "attributed_declarator" else get_field(node, "declarator")
+    # The parameters of `operator bool()` are part of its name's node.
+    if conversion := get_field(_split_qualifiers(node)[1], "declarator"):
+        layers += _read_declarator(conversion).layers
+    return Declarator(node, layers, value)
+
+
+def _split_qualifiers(name: Node | None) -> tuple[list[Node], Node | None]:
+    """Split `a::b::c` into the qualifiers `[a, b]` and the name `c`."""
+    qualifiers = []
+    while name is not None and name.type == "qualified_identifier":
+        if qualifier := get_field(name, "scope"):
+            qualifiers.append(qualifier)
+        name = get_field(name, "name")
+    return qualifiers, name

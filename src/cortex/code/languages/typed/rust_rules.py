@@ -11,8 +11,7 @@ import msgspec
 
 from cortex.code.form import keys
 from cortex.code.form.scopes import ScopeFlag
-from cortex.code.languages.paths import join_path, list_ancestors
-from cortex.code.languages.tree_view import TreeView
+from cortex.code.languages.tree_view import TreeView, join_path, list_ancestors
 from cortex.code.languages.typed import rust_library
 from cortex.code.languages.typed.rules import TypedRules, find_nearest
 

@@ -5,18 +5,12 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from cortex.code.merge.gates.contradictions import (
-    list_assigned_constants,
-    list_exclusive_modifiers,
-    list_fields_named_like_methods,
-    list_twice_implemented,
-)
-from cortex.code.merge.gates.derives import list_derived_claims
-from cortex.code.merge.gates.imports import map_imported_names
+from cortex.code.merge.gates.references import is_binding, map_imported_names
 from cortex.code.merge.tokens import quote_code
 from cortex.code.merge.tree.kinds import FUNCTIONS, KEYED_ENTRIES, SCRIPT_LANGUAGES, parse_kinds
-from cortex.code.merge.tree.names import read_name, read_overload, unwrap_declaration
+from cortex.code.merge.tree.names import is_prototype, read_name, read_overload, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.tree.positions import read_attributes
 from cortex.code.merge.tree.records import list_enum_values, list_misplaced_fields
 from cortex.code.merge.versions import Three, Unmergeable
 
@@ -54,6 +48,25 @@ _DOCUMENT_CLAIMS = {
     "html": ("id", re.compile(rb"\sid=[\"']([\w-]+)[\"']")),
     "yaml": ("anchor", re.compile(rb"[:-] +&([\w.-]+)")),
 }
+
+_ASSIGNMENTS = ("assignment_expression", "augmented_assignment_expression", "update_expression")
+_PATTERNS = ("array_pattern", "object_pattern", "pair_pattern", "rest_pattern")
+# Pairs of modifiers that cannot be combined in Java, Kotlin and C#.
+_EXCLUSIVE_MODIFIERS = (
+    *((b"abstract", word) for word in (b"final", b"default", b"native", b"synchronized", b"data", b"inline")),
+    *((b"final", word) for word in (b"volatile", b"open", b"sealed", b"default")),
+    *((b"static", word) for word in (b"default", b"virtual", b"override", b"const")),
+    *((b"readonly", word) for word in (b"const", b"volatile")),
+    (b"open", b"data"),
+)
+# The node kinds of fields and methods in TypeScript, C# and C++.
+_FIELDS = parse_kinds("""
+    property_signature public_field_definition field_declaration property_declaration event_field_declaration
+""")
+_METHODS = parse_kinds("method_signature method_definition method_declaration function_definition")
+
+_STRING = re.compile(rb'"(?:[^"\\]|\\.)*"')
+_SHORT_FLAG = re.compile(rb"#\[(?:arg|clap)\((?:[^\]]*,)?\s*short\s*(?:=\s*'(.)'\s*)?[,)]")
 
 
 class _Clash(NamedTuple):
@@ -112,23 +125,23 @@ def _list_clashes(node: MergeNode) -> Iterator[_Clash]:
 
 
 def _list_contradictions(node: MergeNode) -> Iterator[_Clash]:
-    for name in list_assigned_constants(node):
+    for name in _list_assigned_constants(node):
         yield _Clash(f"an assignment to the constant {quote_code(name)}", name)
-    for trait in list_twice_implemented(node):
+    for trait in _list_twice_implemented(node):
         yield _Clash(f"{quote_code(trait)} both derived and implemented", trait)
     if node.kind == "delegation_specifiers":
         classes = [_name_supertype(child) for child in node.children if child.find_child("constructor_invocation")]
         yield from (_Clash(f"{quote_code(name)} as a second base class", name) for name in classes[1:])
-    for first, second in list_exclusive_modifiers(node):
+    for first, second in _list_exclusive_modifiers(node):
         yield _Clash(f"{quote_code(first)} together with {quote_code(second)}", second)
-    for name in list_fields_named_like_methods(node):
+    for name in _list_fields_named_like_methods(node):
         yield _Clash(f"{quote_code(name)} as a field and as a method", name)
 
 
 def _list_claims(node: MergeNode, parent: MergeNode) -> Iterator[tuple[str, bytes]]:
     """Yield the (label, text) pairs of a node that must be unique among its siblings."""
     if node.language == "rust":
-        yield from list_derived_claims(node)
+        yield from _list_derived_claims(node)
     if _is_definition(node, parent):
         yield from (("name", name) for name in _list_defined_names(node))
     elif node.kind in _CLAIMS:
@@ -195,3 +208,83 @@ def _list_defined_names(node: MergeNode) -> list[bytes]:
 def _erase_type_arguments(types: bytes) -> bytes:
     erased = re.sub(rb" ?<[^<>]*>", b"", types)
     return types if erased == types else _erase_type_arguments(erased)
+
+
+def _list_assigned_constants(scope: MergeNode) -> Iterator[bytes]:
+    """Yield this scope's JavaScript constants that are reassigned. Skip names redeclared in an inner scope."""
+    declarations = map(unwrap_declaration, scope.children) if scope.language in SCRIPT_LANGUAGES else ()
+    constants = {read_name(node) for node in declarations if node.read_field("kind") == b"const"}
+    assigned = []
+    declared = Counter[bytes]()
+    pending = [scope] if constants else []
+    while pending:
+        node = pending.pop()
+        pending += node.children
+        if node.children or node.parent is None or node.text not in constants:
+            continue
+        if _is_assigned(node):
+            assigned.append(node.text)
+        elif is_binding(node.raw):
+            declared[node.text] += 1
+    return (name for name in assigned if declared[name] == 1)
+
+
+def _is_assigned(node: MergeNode) -> bool:
+    while node.parent and node.parent.kind in _PATTERNS and node.field != "key":
+        node = node.parent
+    return node.parent is not None and node.parent.kind in _ASSIGNMENTS and node.field != "right"
+
+
+def _list_exclusive_modifiers(node: MergeNode) -> Iterator[tuple[bytes, bytes]]:
+    words = {child.text for child in node.children if node.kind == "modifiers" or child.kind == "modifier"}
+    return (pair for pair in _EXCLUSIVE_MODIFIERS if words.issuperset(pair))
+
+
+def _list_fields_named_like_methods(body: MergeNode) -> list[bytes]:
+    """Return the names used for both a field and a method, in languages in which the two share a namespace."""
+    fields = set[bytes]()
+    methods = set[bytes]()
+    for member in body.children if body.language in {"typescript", "tsx", "csharp", "cpp"} else ():
+        if member.kind in _FIELDS | _METHODS and (name := read_name(member)):
+            is_method = member.kind in _METHODS or is_prototype(member)
+            (methods if is_method else fields).add(name)
+    return sorted(fields & methods)
+
+
+def _list_twice_implemented(module: MergeNode) -> Iterator[bytes]:
+    """Yield the Rust traits that a type in this module both derives and implements."""
+    derived = set[tuple[bytes, bytes]]()
+    implemented = []
+    traits = []
+    for item in module.children if module.language == "rust" else ():
+        if item.text.startswith(b"#[derive("):
+            traits += re.findall(rb"(\w+)\s*[,)]", item.text)
+        elif item.kind == "impl_item":
+            implemented.append((item.read_field("type"), item.read_field("trait").rpartition(b"::")[2]))
+        elif item.is_code and item.kind != "attribute_item":
+            derived.update((item.read_field("name"), trait) for trait in traits)
+            traits = []
+    return (trait for name, trait in implemented if (name, trait) in derived)
+
+
+def _list_derived_claims(item: MergeNode) -> Iterator[tuple[str, bytes]]:
+    """Yield the conversions of an enum or a `From` implementation, and the short flag of a clap option."""
+    if item.kind == "field_declaration":
+        if flag := _SHORT_FLAG.search(_STRING.sub(b"", read_attributes(item))):
+            yield "short flag", flag[1] or item.read_field("name")[:1]
+    elif item.kind == "impl_item":
+        if source := re.fullmatch(rb"From<(.*)>", item.read_field("trait")):
+            yield _claim_conversion(source[1], item.read_field("type"))
+    elif item.kind == "enum_item" and b"#[from]" in item.text and (body := item.find_field("body")):
+        yield from (_claim_conversion(source, item.read_field("name")) for source in _list_converted_types(body))
+
+
+def _list_converted_types(variants: MergeNode) -> Iterator[bytes]:
+    for fields in filter(None, (variant.find_field("body") for variant in variants.children)):
+        for field in fields.children:
+            if field.is_code and read_attributes(field).rstrip().endswith(b"#[from]"):
+                yield field.read_field("type") if field.kind == "field_declaration" else field.text
+
+
+def _claim_conversion(source: bytes, target: bytes) -> tuple[str, bytes]:
+    return f"conversion to `{target.decode(errors='replace')}` from", source

@@ -1,14 +1,16 @@
 """Splitting a list node into its elements, each with its comments and attributes."""
 
 import re
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise
+from typing import Protocol
 
-from cortex.code.merge.tokens import strip_layout
+from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree.kinds import TAGS
 from cortex.code.merge.tree.list_rules import ListRule
 from cortex.code.merge.tree.nodes import MergeNode
+from cortex.code.merge.versions import Three, Unmergeable, VersionName
 
 _REMARK = re.compile(rb"((?:[ \t]*,)?)([ \t]*(?:(?:#|//)[^\r\n]*|/\*[^\r\n]*\*/))(\r?\n.*)", re.DOTALL)
 _FILE_HEADER = re.compile(rb"^#!|coding[:=]|copyright|licen[cs]e|frozen_string_literal", re.IGNORECASE)
@@ -194,3 +196,33 @@ def _belongs_to_previous(element: ListElement, node: MergeNode) -> bool:
 
 def _is_statement(node: MergeNode, kind: str) -> bool:
     return node.kind == "expression_statement" and any(child.kind == kind for child in node.children[:1])
+
+
+Places = Three[Sequence[MergeNode | ListElement]]
+
+
+class MergeContext(Protocol):
+    """The merger's interface for merge rules.
+
+    `in_statement` is true inside a statement or expression, where separate edits are only proposed, not merged.
+    """
+
+    path: str
+    is_proposal: bool
+
+    def merge_nodes(self, nodes: Three[MergeNode], *, in_statement: bool = False) -> bytes: ...
+
+    def merge_elements(self, elements: Three[ListElement], *, in_statement: bool = False) -> bytes: ...
+
+    def choose_winner(self, refusal: Unmergeable, places: Places) -> VersionName:
+        """Record a conflict and return the winning version. If the merge must be clean, raise `refusal` instead."""
+
+
+def refuse_node(node: MergeNode) -> Unmergeable:
+    if node.is_comment:
+        what = "the same comment"
+    elif b"\n" in node.text or not node.text:
+        what = "the same or adjacent lines"
+    else:
+        what = quote_code(node.text)
+    return Unmergeable("both_changed", f"both sides changed {what}")

@@ -5,8 +5,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from cortex.code.merge.tokens import strip_layout
-from cortex.code.merge.tree.context import MergeContext
-from cortex.code.merge.tree.elements import ListElement, split_list
+from cortex.code.merge.tree.elements import ListElement, MergeContext, split_list
 from cortex.code.merge.tree.entries.cases import CASES, read_branch
 from cortex.code.merge.tree.entries.model import ListEntry
 from cortex.code.merge.tree.entries.reading import read_entry

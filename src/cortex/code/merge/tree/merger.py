@@ -1,25 +1,50 @@
 """The tree merger, which walks three syntax trees and chooses a rule for each node that both sides changed."""
 
+from collections import Counter
 from itertools import pairwise
+from typing import NamedTuple
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.diff import merge_lines, merge_lines_preferring
-from cortex.code.merge.tokens import strip_layout
-from cortex.code.merge.tree.children import merge_children
-from cortex.code.merge.tree.context import Places, refuse_node
-from cortex.code.merge.tree.elements import ElementList, ListElement, read_structure, split_list
+from cortex.code.merge.diff import ChunkKind, diff_three, merge_lines, merge_lines_preferring
+from cortex.code.merge.tokens import count_tokens, measure_overlap, measure_similarity, quote_code, strip_layout
+from cortex.code.merge.tree.elements import (
+    ElementList,
+    ListElement,
+    MergeContext,
+    Places,
+    read_structure,
+    refuse_node,
+    split_list,
+)
 from cortex.code.merge.tree.entry_lists import merge_entries
-from cortex.code.merge.tree.kinds import KEYED_ENTRIES, MERGED_BY_CHILD, SEQUENCES
-from cortex.code.merge.tree.layout import merge_layout
+from cortex.code.merge.tree.kinds import (
+    DATA_LANGUAGES,
+    KEYED_ENTRIES,
+    MERGED_BY_CHILD,
+    SEQUENCES,
+    VISIBILITIES,
+    parse_kinds,
+)
+from cortex.code.merge.tree.layout import MergedElement, copy_element, join_elements, merge_gaps, merge_layout
 from cortex.code.merge.tree.list_rules import ListRule, find_list_rule
 from cortex.code.merge.tree.names import is_keyword_argument, read_name, read_scalar, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode
-from cortex.code.merge.tree.ordered_lists import merge_ordered
 from cortex.code.merge.tree.reformatting import merge_reformatted
-from cortex.code.merge.tree.unions import unite_alternatives, unite_sets
-from cortex.code.merge.tree.unordered_lists import merge_unordered
+from cortex.code.merge.tree.unordered_lists import merge_unordered, unite_alternatives, unite_sets
 from cortex.code.merge.tree.wrapped_blocks import merge_wrapped
 from cortex.code.merge.versions import Three, Unmergeable, VersionName
+
+_OPERATORS = parse_kinds("&& || and or + - * / < > <= >= == != === !==")
+# Optional parts of a declaration in Java, TypeScript, C# and Rust, in the order in which they are written.
+_OPTIONAL_PARTS = (
+    *("visibility_modifier", "function_modifiers", "accessibility_modifier", "static", "readonly", "async"),
+    *("type_parameters", "superclass", "interfaces", "permits"),
+)
+
+# A child's field or kind, and its position among the children with the same one.
+_Slot = tuple[str, int]
+
+_PAIR_SIMILARITY_MIN = 0.4
 
 
 class TreeMerger:
@@ -112,7 +137,7 @@ class TreeMerger:
         if (merged := self._merge_by_lines(nodes)) is not None:
             return merged
         lists = nodes.map(lambda node: split_list(node, ListRule("ordered", rule.separator)))
-        return merge_ordered(self, lists, rule.separator, in_statement=in_statement)
+        return _merge_ordered(self, lists, rule.separator, in_statement=in_statement)
 
     def _merge_fixed_shape(self, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
         """Merge a node that is not a list. Declarations are tried by child first, other nodes by line first."""
@@ -122,7 +147,7 @@ class TreeMerger:
         try:
             if not _has_matchable_children(nodes):
                 raise refuse_node(nodes.base)
-            return merge_children(self, nodes, in_statement=in_statement)
+            return _merge_children(self, nodes, in_statement=in_statement)
         except Unmergeable as refusal:
             # If both sides added an element in different places, a line merge would keep both versions.
             if in_statement or refusal.kind == "both_added" or (merged := self._merge_by_lines(nodes)) is None:
@@ -260,3 +285,162 @@ def _merge_attached(texts: Three[bytes]) -> bytes:
     if merged is None:
         raise Unmergeable("both_changed", "both sides changed the same comment or attribute")
     return merged
+
+
+# Merging a node that is not a list, child by child. Children are matched by field or kind, and by position.
+
+
+class _Child(NamedTuple):
+    node: MergeNode
+    gap: bytes | None
+
+
+def _merge_children(context: MergeContext, nodes: Three[MergeNode], *, in_statement: bool) -> bytes:
+    _check_operators(nodes)
+    slots = nodes.map(_read_slots)
+    rows = {slot: Three(*(version.get(slot) for version in slots)) for slot in slots.base | slots.ours | slots.theirs}
+    texts = {slot: row.map(lambda child: child.node.text if child else None) for slot, row in rows.items()}
+    order = _order_slots(slots.map(list))
+    changes = sum(text.ours != text.theirs for text in texts.values())
+    if order is None or (in_statement and changes > 1 and not context.is_proposal):
+        raise refuse_node(nodes.base)
+    if any(len(set(texts[slot]) - {None}) > 1 for slot in slots.base.keys() - order):
+        raise Unmergeable("deleted_and_changed", "one side deleted a part that the other changed")
+    if any(_is_displaced(slot, slots) for slot, text in texts.items() if len(set(text) - {None}) == len(text)):
+        raise Unmergeable("both_changed", "one side changed a part that the other side moved or deleted")
+    parts = [merge_layout(nodes.map(lambda node: node.source[node.start : node.children[0].start]))]
+    for place, slot in enumerate(order):
+        gap = merge_gaps(rows[slot].map(lambda child: child.gap if child else None))
+        children = rows[slot].map(lambda child: child.node if child else None)
+        if gap is None:  # The child came first in its version, so no gap precedes it.
+            gap = b" "
+        parts += [gap if place else b"", _merge_slot(context, children, in_statement=in_statement)]
+    return b"".join(parts) + merge_layout(nodes.map(lambda node: node.source[node.children[-1].end : node.end]))
+
+
+def _order_slots(slots: Three[list[_Slot]]) -> list[_Slot] | None:
+    """Merge the children's order. Return None if changes collide, unless both add optional parts like `extends`."""
+    order: list[_Slot] = []
+    for chunk in diff_three(slots):
+        base, ours, theirs = stretch = chunk.cut(slots)
+        if (merged := stretch.merge_trivially()) is None:
+            if base or any(role not in _OPTIONAL_PARTS for role, _ in ours + theirs):
+                return None
+            merged = sorted({*ours, *theirs}, key=lambda slot: _OPTIONAL_PARTS.index(slot[0]))
+        order += merged
+    return order
+
+
+def _is_displaced(slot: _Slot, slots: Three[dict[_Slot, _Child]]) -> bool:
+    """Check whether a side moved another child into this slot, as happens after deleting the first of two."""
+    if not any((slot[0], 2) in version for version in slots):
+        return False
+    check_deadline()
+    # Ignore a leading `---`, because every document of a YAML file has it except the first.
+    base, *sides = slots.map(
+        lambda version: {
+            other: count_tokens(child.node.text.removeprefix(b"---"))
+            for other, child in version.items()
+            if other[0] == slot[0]
+        }
+    )
+    return any(
+        measure_overlap(one[slot], rival) >= measure_overlap(one[slot], other[slot])
+        for side in sides
+        for one, other in ((base, side), (side, base))
+        for place, rival in other.items()
+        if place != slot and one.get(place) != rival
+    )
+
+
+def _check_operators(nodes: Three[MergeNode]) -> None:
+    if any(child.field == "operator" or child.kind in _OPERATORS for child in nodes.base.children):
+        operators = nodes.map(lambda node: [child.text for child in node.children if not child.raw.is_named])
+        if not operators.are_equal():
+            raise Unmergeable("both_changed", "one side changed an operator, and the other changed the same expression")
+
+
+def _read_slots(node: MergeNode) -> dict[_Slot, _Child]:
+    slots: dict[_Slot, _Child] = {}
+    seen = Counter[str]()
+    previous_end = node.children[0].start
+    for child in node.children:
+        role = _name_role(child)
+        seen[role] += 1
+        slots[role, seen[role]] = _Child(child, node.source[previous_end : child.start] if slots else None)
+        previous_end = child.end
+    return slots
+
+
+def _name_role(child: MergeNode) -> str:
+    if child.kind == "modifier" and child.text in VISIBILITIES:  # C# has one kind for all modifiers.
+        return "visibility_modifier"
+    if child.kind == "modifier" and child.text.decode() in _OPTIONAL_PARTS:
+        return child.text.decode()
+    return child.field or ("comment" if child.is_comment else child.kind)
+
+
+def _merge_slot(context: MergeContext, children: Three[MergeNode | None], *, in_statement: bool) -> bytes:
+    base, ours, theirs = children
+    if base and ours and theirs:
+        return context.merge_nodes(Three(base, ours, theirs), in_statement=in_statement)
+    added = ours or theirs
+    if base or added is None:
+        raise Unmergeable("deleted_and_changed", "one side deleted a part that the other moved")
+    if ours and theirs and strip_layout(ours.text) != strip_layout(theirs.text):
+        if united := unite_sets(ours, theirs):
+            return united
+        raise Unmergeable("both_changed", f"ours added {quote_code(ours.text)}, and theirs {quote_code(theirs.text)}")
+    return added.text
+
+
+def _merge_ordered(context: MergeContext, lists: Three[ElementList], separator: bytes, *, in_statement: bool) -> bytes:
+    elements = lists.map(lambda each: each.elements)
+    chunks = list(diff_three(elements.map(lambda version: [element.read_content() for element in version])))
+    changes = sum(chunk.kind not in {"unchanged", "both"} for chunk in chunks)
+    if in_statement and separator and changes > 1 and not context.is_proposal:
+        raise refuse_node(lists.base.node)
+    merged = [element for chunk in chunks for element in _merge_stretch(context, chunk.kind, chunk.cut(elements))]
+    return join_elements(merged, lists, separator)
+
+
+def _merge_stretch(context: MergeContext, kind: ChunkKind, stretch: Three[list[ListElement]]) -> list[MergedElement]:
+    rows = [Three(*row) for row in zip(*stretch, strict=True)] if stretch.map(len).are_equal() else []
+    changed = stretch.theirs if kind == "theirs" else stretch.ours
+    if kind == "unchanged":
+        texts = [merge_layout(row.map(lambda element: element.text)) for row in rows]
+    elif kind == "conflict":
+        if not stretch.base:
+            raise Unmergeable("order", "both sides inserted code at the same place, and its order matters")
+        texts = _merge_pairs(context, rows)
+    elif kind != "both" and rows:
+        texts = [element.text for element in changed]
+    else:
+        return [copy_element(element) for element in changed]
+    gaps = (merge_gaps(row.map(lambda element: element.gap)) for row in rows)
+    return [MergedElement(text, gap) for text, gap in zip(texts, gaps, strict=True)]
+
+
+def _merge_pairs(context: MergeContext, rows: list[Three[ListElement]]) -> list[bytes]:
+    """Merge a conflicting range element by element. If it has several elements, the result is only a proposal."""
+    if not rows or (len(rows) > 1 and not context.is_proposal) or not all(map(_is_same_element, rows)):
+        raise Unmergeable("both_changed", "both sides changed the same or adjacent lines")
+    base, *sides = rows[0].map(lambda element: _read_scalar_entries(element.main))
+    if not context.is_proposal and not all(base <= side for side in sides):
+        raise Unmergeable("both_changed", "one side changed a value of an object that the other side edited")
+    return [context.merge_elements(row, in_statement=True) for row in rows]
+
+
+def _is_same_element(row: Three[ListElement]) -> bool:
+    base, *sides = row.map(lambda element: element.text)
+    is_data = row.base.main.language in DATA_LANGUAGES
+    is_similar = base in sides or all(
+        measure_similarity(base, side) >= _PAIR_SIMILARITY_MIN or (is_data and count_tokens(base) <= count_tokens(side))
+        for side in sides
+    )
+    return is_similar and row.map(lambda element: element.kind).are_equal()
+
+
+def _read_scalar_entries(argument: MergeNode) -> set[bytes]:
+    """Return the entries that may identify an object that is matched by position."""
+    return {child.text for child in argument.children if child.kind in KEYED_ENTRIES and read_scalar(child)}

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from tree_sitter import Node
 
 from cortex.code.merge.deadline import check_deadline
-from cortex.code.merge.tree.comments import adopts_comments, find_overrun_comments, starts_line
 from cortex.code.merge.tree.kinds import COMMENTS
 from cortex.code.syntax.parsing import parse_source
 
@@ -114,10 +113,10 @@ class MergeNode:
         """Make a comment above a member or key its sibling, as the grammars of other languages do."""
         children: list[MergeNode] = []
         for child in parsed:
-            if child.raw.type == "block_mapping" or adopts_comments(child.raw):
-                while children and children[-1].is_comment and starts_line(children[-1].raw, self.source):
+            if child.raw.type == "block_mapping" or _adopts_comments(child.raw):
+                while children and children[-1].is_comment and _starts_line(children[-1].raw, self.source):
                     child.adopt_comment(children.pop().raw)
-            overrun = find_overrun_comments(child.raw, self.source)
+            overrun = _find_overrun_comments(child.raw, self.source)
             if child.end > (end := min([self.end, *(comment.start_byte for comment in overrun)])):
                 child.end = child.start + len(self.source[child.start : end].rstrip())
             children += [child, *(MergeNode(raw, self.source, self.language, self) for raw in overrun)]
@@ -126,3 +125,38 @@ class MergeNode:
 
 def parse_root(source: bytes, language: str) -> MergeNode:
     return MergeNode(parse_source(source, language, check_deadline()).root_node, source, language)
+
+
+def _starts_line(node: Node, source: bytes) -> bool:
+    return not source[node.start_byte - node.start_point[1] : node.start_byte].strip()
+
+
+def _adopts_comments(node: Node) -> bool:
+    """Check whether a node is a member list without brackets. The grammar puts its leading comments outside it."""
+    if node.type == "block_node":
+        return [child.type for child in node.children] == ["block_mapping"]
+    owner = node.parent.type if node.type in {"block", "body_statement"} and node.parent else ""
+    return owner in {"class_definition", "class", "module"}
+
+
+def _find_overrun_comments(node: Node, source: bytes) -> list[Node]:
+    """Return the trailing comments of a YAML entry or TOML table that describe the next one."""
+    overrun: list[Node] = []
+    if node.type in {"block_mapping_pair", "block_sequence_item"}:
+        for comment in reversed(list(_list_last_comments(node))):
+            if overrun or (_starts_line(comment, source) and comment.start_point[1] <= node.start_point[1]):
+                overrun.append(comment)
+    elif node.type in {"table", "table_array_element"} and (below := node.next_sibling):
+        for comment in _list_last_comments(node):
+            if not _starts_line(comment, source) or comment.end_point[0] + 1 != below.start_point[0]:
+                break
+            overrun.insert(0, below := comment)
+    return overrun
+
+
+def _list_last_comments(node: Node) -> Iterator[Node]:
+    for child in reversed(node.children):
+        if child.type not in COMMENTS:
+            yield from _list_last_comments(child)
+            return
+        yield child

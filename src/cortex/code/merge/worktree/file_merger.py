@@ -7,8 +7,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from cortex.base.system.child_process import ChildProcess
-from cortex.base.system.limited_process import LimitedProcess
+from cortex.base.system.child_process import ChildProcess, LimitedProcess
 from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_BYTES_MAX, MERGER_MODULE, MergeOrder, UseCheckOrder
 from cortex.code.workspaces.workspace import Workspace

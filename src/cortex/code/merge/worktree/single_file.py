@@ -12,7 +12,7 @@ from typing import NoReturn
 import msgspec
 
 from cortex.base.system.child_main import read_frame, write_frame
-from cortex.base.system.limited_process import LimitedProcess
+from cortex.base.system.child_process import LimitedProcess
 from cortex.code.merge.results import FileMerge
 from cortex.code.merge.worktree.merge_orders import MERGER_BYTES_MAX, MERGER_MODULE, MergeOrder
 from cortex.errors import Unavailable

@@ -3,8 +3,7 @@
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.classes import find_owners
-from cortex.code.resolve.evaluate.containers import read_elements, read_items
-from cortex.code.resolve.evaluate.functions import find_result
+from cortex.code.resolve.evaluate.functions import find_result, read_elements, read_items
 from cortex.code.resolve.evaluate.generics import Inferred
 from cortex.code.resolve.evaluate.solver import Solver
 from cortex.code.resolve.evaluate.values import NOTHING, TYPE_DEPTH_MAX, UNKNOWNS, Values, only, unite

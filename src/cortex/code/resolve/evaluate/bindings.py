@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import split_access_path
 from cortex.code.form.encoding import Form
+from cortex.code.form.expressions import split_access_path
 from cortex.code.form.scopes import END_OF_FILE, FormBlock, FormScope, NameBinding
 
 _NAMING = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr, ex.ImportExpr, ex.DeclaredExpr)

@@ -3,7 +3,7 @@
 from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, read_argument
 from cortex.code.resolve.evaluate.functions import (

@@ -1,22 +1,20 @@
 """The evaluator of each kind of expression."""
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import find_latest_store
 from cortex.code.resolve.evaluate.calls import evaluate_call
 from cortex.code.resolve.evaluate.classes import find_owners
-from cortex.code.resolve.evaluate.containers import read_elements, read_items, read_slice
 from cortex.code.resolve.evaluate.foreign import forget_origin
-from cortex.code.resolve.evaluate.functions import is_final, read_bindings
-from cortex.code.resolve.evaluate.generics import find_receivers, instantiate
+from cortex.code.resolve.evaluate.functions import is_final, read_bindings, read_elements, read_items, read_slice
+from cortex.code.resolve.evaluate.generics import apply_type_arguments, find_receivers, instantiate
 from cortex.code.resolve.evaluate.library import read_library_property
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.names import NamedExpression, look_up
 from cortex.code.resolve.evaluate.parameters import evaluate_parameter
 from cortex.code.resolve.evaluate.solver import Evaluators, Solver
 from cortex.code.resolve.evaluate.static.extensions import find_stored_functions
-from cortex.code.resolve.evaluate.type_arguments import apply_type_arguments
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWNS, Values, only, unite
 
 

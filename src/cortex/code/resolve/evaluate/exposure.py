@@ -2,8 +2,8 @@
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import split_access_path
 from cortex.code.form.encoding import Form
+from cortex.code.form.expressions import split_access_path
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.bindings import get_assigned_expression
 from cortex.code.resolve.evaluate.call_sites import Definition, find_definition_uses, find_uses, select_definition

@@ -3,17 +3,16 @@
 from collections.abc import Callable
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import LibraryResult
 from cortex.code.resolve.evaluate import values as v
-from cortex.code.resolve.evaluate.containers import read_elements, read_items
 from cortex.code.resolve.evaluate.foreign import forget_origin, has_foreign_result, passes_own_type
-from cortex.code.resolve.evaluate.functions import find_result, read_bindings, run_protocol
+from cortex.code.resolve.evaluate.functions import find_result, read_bindings, read_elements, read_items, run_protocol
+from cortex.code.resolve.evaluate.generics import build_library_type
 from cortex.code.resolve.evaluate.literals import list_keys
 from cortex.code.resolve.evaluate.members import find_members
 from cortex.code.resolve.evaluate.solver import Solver
-from cortex.code.resolve.evaluate.type_arguments import build_library_type
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, collect, only, unite
 
 _PROMOTIONS = dict.fromkeys(("byte", "short", "char", "character", "integer"), "int") | {

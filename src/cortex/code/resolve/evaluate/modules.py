@@ -6,7 +6,7 @@ from itertools import takewhile
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.form.scopes import END_OF_FILE
 from cortex.code.languages.rules import LanguageRules
 from cortex.code.resolve.evaluate.bindings import find_final_bindings, get_assigned_expression, get_definition_flags

@@ -4,15 +4,15 @@ from itertools import chain
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.form.keys import get_last_word
 from cortex.code.languages.rules import CONVERSION, MISMATCH, UNDECIDED, LanguageRules
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import count_bound_parameters, match_arguments
 from cortex.code.resolve.evaluate.classes import find_scopes_by_key, list_ancestors, list_types
+from cortex.code.resolve.evaluate.generics import select_by_arity
 from cortex.code.resolve.evaluate.members import find_foreign_base
 from cortex.code.resolve.evaluate.solver import Solver, reuse_results
-from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import Values
 
 # Costs that add to those of `LanguageRules.rate_conversion`.

@@ -5,7 +5,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from cortex.code.form import expressions as ex
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.resolve.evaluate import values as v
 from cortex.code.resolve.evaluate.arguments import infer_type_arguments, list_arguments, match_arguments, read_argument
 from cortex.code.resolve.evaluate.bindings import get_definition_flags
@@ -17,9 +17,8 @@ from cortex.code.resolve.evaluate.call_sites import (
     select_definition,
 )
 from cortex.code.resolve.evaluate.classes import list_few_descendants
-from cortex.code.resolve.evaluate.containers import read_elements
 from cortex.code.resolve.evaluate.foreign import forget_origin, has_foreign_result
-from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final, list_signatures
+from cortex.code.resolve.evaluate.functions import evaluate_bindings, is_final, list_signatures, read_elements
 from cortex.code.resolve.evaluate.generics import find_receivers, specialise
 from cortex.code.resolve.evaluate.members import find_defined_member, find_members
 from cortex.code.resolve.evaluate.solver import FOLLOWED_FILES_MAX, Site, Solver

@@ -13,11 +13,11 @@ from cortex.code.resolve.evaluate.functions import (
     is_accessor_bound,
     run_protocol,
 )
+from cortex.code.resolve.evaluate.generics import select_by_arity
 from cortex.code.resolve.evaluate.members import find_defined_member, find_foreign_base
 from cortex.code.resolve.evaluate.names import look_up
 from cortex.code.resolve.evaluate.overloads import choose_overloads
 from cortex.code.resolve.evaluate.solver import Solver, value_query
-from cortex.code.resolve.evaluate.type_arguments import select_by_arity
 from cortex.code.resolve.evaluate.values import NOTHING, UNKNOWN, Values, only, unite
 
 _FUNCTION_ARGUMENTS = (ex.NameExpr, ex.AttributeExpr, ex.DefinitionExpr)

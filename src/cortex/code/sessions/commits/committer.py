@@ -1,5 +1,6 @@
 """The steps of a merge that creates commits: drafting them, running git's hooks, and moving the branch."""
 
+import shlex
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -7,6 +8,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
+from cortex.base.plurals import format_count
 from cortex.base.system.invocation import ENVIRON
 from cortex.code.context import JobContext
 from cortex.code.journal import branch_moves
@@ -15,16 +17,17 @@ from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides, submodules
 from cortex.code.sessions.commits import checkouts, hooks
-from cortex.code.sessions.commits.pushing import advise_on_push
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
 from cortex.code.sessions.commits.series import Series, SeriesDrafter, name_commit
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.history import find_shared_commit, list_commits
 from cortex.code.sessions.jobs import MergeSession
 from cortex.code.sessions.planning import MergePlan, require_target
 from cortex.code.sessions.results import SessionMerge
 from cortex.code.sessions.unfinished import require_finished
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
+from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
 from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
@@ -230,7 +233,7 @@ class Committer:
         notes = []
         commits = self._created.commits
         if name:
-            notes += advise_on_push(self._get_repository().origin, plan, name, str(self.tip))
+            notes += _advise_on_push(self._get_repository().origin, plan, name, str(self.tip))
         elif commits and plan.target.head.branch is None:
             notes.append("The target's HEAD is detached, so the commits are on no branch.")
         if self._unpushed:
@@ -351,3 +354,32 @@ def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
 
 def _name_edits(edits: list[checkouts.HookEdit]) -> str:
     return name_some([edit.path for edit in edits])
+
+
+def _advise_on_push(git: Git, plan: MergePlan, name: str, tip: str) -> list[str]:
+    """Return notes with the command that pushes the branch `name`, and on commits that the user may not expect."""
+    target = plan.target.head
+    remotes = read_remotes(git)
+    remote = _choose_remote(git, target.branch)
+    notes = []
+    options = ["-u"]
+    if remote is None:
+        return [f"The repository has no remote. To push it: git push -u REMOTE {shlex.quote(name)}"]
+    upstream = remotes.find_upstream(target.branch)
+    if upstream and target.commit and (unpushed := list_commits(git, target.commit, [upstream])):
+        count = format_count(len(unpushed), "commit")
+        notes.append(f"It also has {count} of {target.branch or 'the target'} that you have not pushed.")
+    pushed = next((one.commit for one in remotes.branches if one.reference == f"refs/remotes/{remote}/{name}"), None)
+    if pushed and find_shared_commit(git, pushed, tip) != pushed:
+        own = plan.trees.tree.head.commit
+        if not (own and find_shared_commit(git, pushed, own) == pushed):
+            return [*notes, f"{remote}/{name} has other commits. Rename the branch or merge them before you push."]
+        options.append(f"--force-with-lease={name}:{pushed}")  # this replaces only the session's earlier commits
+    return [*notes, f"To push it: {shlex.join(['git', 'push', *options, remote, name])}"]
+
+
+def _choose_remote(git: Git, branch: str | None) -> str | None:
+    config = git.read_config()
+    remotes = git.run("remote").split()
+    wanted = (config.get("remote.pushdefault"), config.get(f"branch.{branch}.remote"), "origin", *remotes)
+    return next((remote for remote in wanted if remote in remotes), None)

@@ -5,13 +5,13 @@ from datetime import UTC
 from pathlib import Path
 from typing import Any
 
-from cortex.documents.formats import split_text
 from cortex.documents.formats.chats import turns
 from cortex.documents.formats.chats.turns import ChatThread, ChatTurn
 from cortex.documents.formats.dates import DateReader
 from cortex.documents.formats.items import Entry, Item, Passage, ReadOptions, Skip, check_text_item
 from cortex.documents.formats.json_fields import get_object, join_text, list_objects
 from cortex.documents.formats.records import json_records
+from cortex.documents.formats.text import split_prose
 
 _PIECE_CHARS = 2_000
 
@@ -82,5 +82,5 @@ def _list_documents(value: dict[str, Any]) -> Iterator[tuple[object, object]]:
 
 
 def _split_document(where: str, title: object, text: object, source: str) -> Iterator[Item | Skip]:
-    for _, piece in split_text.split(join_text(text), _PIECE_CHARS):
+    for _, piece in split_prose(join_text(text), _PIECE_CHARS):
         yield check_text_item(Item(content=f"{title}: {piece}" if title else piece, where=where, source=source))

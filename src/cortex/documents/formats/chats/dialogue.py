@@ -18,7 +18,7 @@ from cortex.documents.formats.chats.turns import ChatThread, ChatTurn, get_first
 from cortex.documents.formats.dates import DateReader
 from cortex.documents.formats.items import Entry, Notice, Passage, ReadOptions, Skip, sanitize_label
 from cortex.documents.formats.json_fields import join_text, list_objects
-from cortex.documents.formats.records import json_keys, json_records
+from cortex.documents.formats.records import json_records
 from cortex.documents.formats.records.json_records import Record
 
 _TURN = re.compile(
@@ -27,7 +27,7 @@ _TURN = re.compile(
     re.DOTALL,
 )
 _TIMES = ("timestamp", "created_at", "createdAt", "create_time", "date_unixtime", "date", "time", "ts")
-_KNOWN_KEYS = frozenset({"id", *json_keys.SPEAKERS, *json_keys.UTTERANCES, *_TIMES})
+_KNOWN_KEYS = frozenset({"id", *json_records.SPEAKERS, *json_records.UTTERANCES, *_TIMES})
 _SHAREGPT_SPEAKERS = {"human": "user", "gpt": "assistant", "chatgpt": "assistant", "model": "assistant"}
 _TOOLS = frozenset({"tool", "function", "function_call", "observation"})
 
@@ -36,8 +36,10 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
     """Yield one item per turn. Threads are named after the file. Later conversations add `#2`, `#3`, etc."""
     dates = DateReader(options)
     head = files.read_text_head(path, options.encoding)
-    if json_keys.is_json(head) or path.suffix.lower() in {".json", ".jsonl"}:
-        wrapped = not json_keys.scan_keys(head).inner.get("conversations", set()).isdisjoint(json_keys.MESSAGE_LISTS)
+    if json_records.is_json(head) or path.suffix.lower() in {".json", ".jsonl"}:
+        wrapped = (
+            not json_records.scan_keys(head).inner.get("conversations", set()).isdisjoint(json_records.MESSAGE_LISTS)
+        )
         records = json_records.read_values(path, options.encoding, ("conversations",) if wrapped else ())
         entries = _read_json(records, name, dates)
     else:
@@ -77,7 +79,7 @@ def _read_json(records: Iterator[Record | Skip], name: str, dates: DateReader) -
             yield record
             continue
         value = record.value if isinstance(record.value, dict) else {"messages": record.value}
-        messages = next((value[key] for key in json_keys.MESSAGE_LISTS if isinstance(value.get(key), list)), None)
+        messages = next((value[key] for key in json_records.MESSAGE_LISTS if isinstance(value.get(key), list)), None)
         if record.group == json_records.WRAPPER_REST or messages == []:
             yield Passage(record.where)
         elif messages is None:
@@ -94,7 +96,7 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
     for where, value in messages:
         turn = _read_message(where, value)
         yield turn
-        parts = list_objects(get_first(value, *json_keys.UTTERANCES)) if isinstance(turn, ChatTurn) else []
+        parts = list_objects(get_first(value, *json_records.UTTERANCES)) if isinstance(turn, ChatTurn) else []
         if any("text" not in part for part in parts):
             yield Notice("attachments and tool calls in messages are not imported")
         for key in value if isinstance(turn, ChatTurn) else ():
@@ -105,8 +107,8 @@ def _read_messages(messages: Iterable[tuple[str, Any]]) -> Iterator[ChatTurn | E
 def _read_message(where: str, value: Any) -> ChatTurn | Skip:
     if not isinstance(value, dict):
         return Skip(where, "not a JSON object")
-    speaker = get_first(value, *json_keys.SPEAKERS)
-    content = get_first(value, *json_keys.UTTERANCES)
+    speaker = get_first(value, *json_records.SPEAKERS)
+    content = get_first(value, *json_records.UTTERANCES)
     if isinstance(speaker, dict):
         speaker = get_first(speaker, "name", "role")
     if not isinstance(speaker, str):

@@ -9,7 +9,7 @@ from cortex.documents.formats.dates import DateReader
 from cortex.documents.formats.items import Entry, ReadOptions, Skip
 from cortex.documents.formats.memories import sqlite_tables
 from cortex.documents.formats.memories.memory_items import build_memory, note_single_user
-from cortex.documents.formats.records import json_keys, json_records, record_ids
+from cortex.documents.formats.records import json_records, record_ids
 from cortex.documents.formats.records.json_records import Record
 
 _MEMORIES = ("memories", "items", "results")
@@ -67,5 +67,5 @@ def _read_records(path: Path, options: ReadOptions) -> Iterator[Record | Skip]:
                 yield from sqlite_tables.read_table(connection, table)
     else:
         # A single memory has a list named `categories` too.
-        single = "content" in json_keys.scan_keys(files.read_text_head(path, options.encoding)).outer
+        single = "content" in json_records.scan_keys(files.read_text_head(path, options.encoding)).outer
         yield from json_records.read(path, options.encoding, () if single else (*_MEMORIES, *_LOOKUPS))

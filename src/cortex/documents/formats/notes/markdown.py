@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple
+from urllib.parse import unquote
 
 from msgspec import Struct, structs
 
@@ -28,10 +29,9 @@ from cortex.documents.formats.items import (
     check_text_item,
     sanitize_label,
 )
-from cortex.documents.formats.notes import decision_parts, decisions, link_secrets, links, long_sections, sections
+from cortex.documents.formats.notes import decision_parts, decisions, link_secrets, sections
 from cortex.documents.formats.notes.decision_parts import DecisionRecord
-from cortex.documents.formats.notes.front_matter import Property
-from cortex.documents.formats.notes.links import NoteLink
+from cortex.documents.formats.notes.front_matter import Property, format_value
 from cortex.documents.formats.notes.outline import NoteOutline, parse_markdown, read_lines, read_markdown
 from cortex.documents.formats.notes.properties import FACT_TYPES, NoteProperties, format_property
 from cortex.documents.formats.notes.sections import Heading, NoteSection
@@ -63,6 +63,72 @@ _SUFFIX_CHARS = 24
 _STATEMENT_WORDS_MIN = 4
 _RULE_FILES = frozenset({"AGENTS", "CLAUDE", "GEMINI"})
 _FILE_IMPORT = re.compile(r"@\S+\.(?:md|txt)")
+
+LINKS_TO = "links_to"
+
+_CODE_SPAN = re.compile(r"``[^\n]{1,500}?``|`[^`\n]*+`")
+_WIKI_LINK = re.compile(r"(?<!\\)\[\[([^\[\]\n]{1,400}+)\]\](?!\()")
+_FILE_LINK = re.compile(r"\]\(<?([^():<>\n#]{1,400}\.md)[#>)]")
+_AFTER_TARGET = re.compile(r"\\?[|#^]")
+_ATTACHMENT = re.compile(
+    r"\.(?:png|jpe?g|gif|svg|webp|avif|bmp|pdf|mp[34]|m4a|wav|ogg|mov|webm|base|canvas)$", re.IGNORECASE
+)
+# Matches Dataview's `owner:: [[Ann]]` and `- depends_on [[Billing]]`. In basic-memory, any prefix is the predicate.
+_NAMED_LINK = re.compile(r"\s*+(?:[-*+] )?(\w[\w -]{0,40}(?=::)|[a-z]{1,20}(?:_[a-z]{1,20}){1,4})(?:::)? *\[\[")
+_RELATION = re.compile(r"\s*+[-*+] \"?(\w[\w -]{0,40}?)\"?:? \[\[[^\[\]]*+\]\](?: \(.*\))?\s*$")
+_TAG = re.compile(r"(?<!\S)#(\w[\w/-]*+)")
+_LONG_TAG = re.compile(r"(?<!\S)#\[\[([^\[\]\n]++)\]\]")
+_NUMBER_OR_COLOUR = re.compile(r"[\d/-]+|(?=.*\d)(?:[0-9a-fA-F]{3}){1,2}")
+# A Markdown image with a description says something, so only one without counts.
+_EMBED = re.compile(r"!\[\[[^\[\]\n]{1,400}+\]\]|!\[\]\([^()\n]{1,2000}+\)")
+_OBSERVATION = re.compile(r"[-*+] \[(\w[\w /-]{1,63})\] +\S")
+
+
+class NoteLink(NamedTuple):
+    """A link to the note named `target`."""
+
+    predicate: str
+    target: str
+
+
+def _find_links(lines: Iterable[str], *, vault: bool = False, basic_memory: bool = False) -> Iterator[NoteLink]:
+    """Yield the `[[links]]` outside code spans. In a vault, Markdown links to notes count too."""
+    for written in lines:
+        if "]" not in written:
+            continue
+        line = _CODE_SPAN.sub("", written)
+        named = _NAMED_LINK.match(line) or (_RELATION.match(line) if basic_memory else None)
+        targets = [*_WIKI_LINK.findall(line), *map(unquote, _FILE_LINK.findall(line) if vault else ())]
+        for target in targets:
+            name = _AFTER_TARGET.split(target)[0].rpartition("/")[2].strip().removesuffix(".md")
+            if name and not _ATTACHMENT.search(name):
+                yield NoteLink(named[1].strip() if named else LINKS_TO, name)
+
+
+def has_only_attachments(text: str) -> bool:
+    """Check whether a text only embeds files. An embedded note is a link, which the graph needs."""
+    rest, count = _EMBED.subn("", text)
+    return count > 0 and not rest.strip(" \t\n-*+>") and not any(_find_links([text], vault=True))
+
+
+def _find_property_links(properties: Iterable[Property]) -> Iterator[NoteLink]:
+    for prop in properties:
+        for link in _find_links([format_value(prop.value)]):
+            yield NoteLink(prop.name[: limits.TYPE_CHARS_MAX], link.target)
+
+
+def _find_tags(lines: Iterable[str]) -> list[str]:
+    tags = (tag for line in lines if "#" in line for tag in _find_line_tags(_CODE_SPAN.sub("", line)))
+    return [tag for tag in tags if not _NUMBER_OR_COLOUR.fullmatch(tag)]
+
+
+def _find_line_tags(line: str) -> list[str]:
+    return [*_TAG.findall(line), *_LONG_TAG.findall(line)]
+
+
+def _parse_observation_category(line: str) -> str | None:
+    match = _OBSERVATION.match(line)
+    return match[1].strip() if match else None
 
 
 class FormerPart(NamedTuple):
@@ -261,9 +327,7 @@ class _Note:
         bodies = list(sections.split_body(section, self._lines))
         if split_long:
             bodies = [
-                piece
-                for line, body in bodies
-                for piece in long_sections.split(line, body, anywhere=self.splits_anywhere)
+                piece for line, body in bodies for piece in sections.split(line, body, anywhere=self.splits_anywhere)
             ]
         parts = [
             self._build_part(section, line, body, "" if number == 1 else f"~{number}")
@@ -342,14 +406,14 @@ class _Note:
     def _build_part(self, section: NoteSection, line: int, body: str, suffix: str) -> _Part:
         prose = [text for number, text in enumerate(body.split("\n"), line - 1) if number not in self._code]
         prose += [heading.text for heading in section.path]
-        note_links = links.find_links(prose, vault=self._vault, basic_memory=self._basic_memory)
-        tags = links.find_tags(prose) if self._vault or self._basic_memory else ()
+        note_links = _find_links(prose, vault=self._vault, basic_memory=self._basic_memory)
+        tags = _find_tags(prose) if self._vault or self._basic_memory else ()
         return _Part(line, body, suffix, tuple(note_links), tuple(tags))
 
     def _take_observations(self, section: NoteSection) -> Iterator[_Part]:
         """Yield a section's observations and blank their lines. Each key is a hash of the text, so it stays stable."""
         for start in range(section.start, section.end):
-            category = links.parse_observation_category(self._prose[start])
+            category = _parse_observation_category(self._prose[start])
             if category is None:
                 continue
             end = next((at for at in range(start + 1, section.end) if not self._lines[at][:1].isspace()), section.end)
@@ -369,7 +433,7 @@ class _Note:
         if text:
             first = parts[0] if parts else _Part(1, "")
             aliases = (NoteLink("also_called", alias) for alias in self._front.aliases)
-            note_links = (*links.find_property_links(self._front.safe), *aliases, *first.links)
+            note_links = (*_find_property_links(self._front.safe), *aliases, *first.links)
             parts = [_Part(1, f"{text}\n\n{first.body}".rstrip(), "", note_links, first.tags), *parts[1:]]
             if not first.body and not self._title:
                 tops = [each.path[0].text for each in self._sections if each.path and each.path[-1].level == 1]
@@ -451,7 +515,7 @@ class _Note:
 
 
 def _is_only_attachment(section: NoteSection, part: _Part) -> bool:
-    if part.links or not links.has_only_attachments(part.body):
+    if part.links or not has_only_attachments(part.body):
         return False
     return not section.path or len(section.path[-1].text.split()) < _STATEMENT_WORDS_MIN
 

@@ -5,7 +5,7 @@ import json
 import re
 from collections.abc import Callable, Container, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -23,6 +23,14 @@ _CHUNK_CHARS = 1 << 20
 _LINES_TRIED = 10
 _NOT_BLANK = re.compile(r"[^\s\x1a\x1e\ufeff]")
 _COMMENT = ("#", "//", "```")
+
+MESSAGE_LISTS = ("messages", "conversations", "conversation", "history", "turns", "items")
+SPEAKERS = ("speaker", "role", "from", "sender", "author")
+UTTERANCES = ("content", "text", "value", "parts", "message")
+
+_START = re.compile(r'\s*(?:\{\s*["}]|\[\s*(?:[{\]]|\[\s*\{|"(?:[^"\\\n]|\\.)*+"\s*(?:,|\]\s*$)))')
+# The closing quote is optional. Otherwise an unclosed string would be rescanned from every quote inside it.
+_TOKEN = re.compile(r'"(?:[^"\\\n]|\\.)*+"?|[{}\[\]:]')
 
 
 class Record(msgspec.Struct, frozen=True):
@@ -235,3 +243,44 @@ class JsonStream:
             self._text = self._text[self._at :] + more
             self._at = 0
         return bool(more)
+
+
+class JsonKeys(NamedTuple):
+    """The keys of the first top-level object (`first`), of all of them (`outer`), and of their children (`inner`).
+
+    `lists` holds the top-level keys whose value is a list.
+    """
+
+    first: set[str]
+    outer: set[str]
+    inner: dict[str, set[str]]
+    lists: set[str]
+
+
+def is_json(head: str) -> bool:
+    """Check whether the text starts like JSON. `[10:00] Ann: hi` does not."""
+    return _START.match(head) is not None
+
+
+def scan_keys(head: str) -> JsonKeys:
+    """Collect the keys from a prefix of a JSON file, which may end in the middle of a value."""
+    keys = JsonKeys(set(), set(), {}, set())
+    depth = objects = 0
+    last = parent = ""
+    for part in _TOKEN.findall(head):
+        if part == "{":
+            objects += depth == 0
+            depth += 1
+        elif part == "}":
+            depth -= 1
+        elif part == ":" and depth == 1:
+            parent = last[1:-1]
+            keys.outer.add(parent)
+            if objects == 1:
+                keys.first.add(parent)
+        elif part == ":" and depth == 2:
+            keys.inner.setdefault(parent, set()).add(last[1:-1])
+        elif (last, part, depth) == (":", "[", 1):
+            keys.lists.add(parent)
+        last = part
+    return keys

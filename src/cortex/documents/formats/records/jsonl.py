@@ -9,14 +9,7 @@ from msgspec import structs
 
 from cortex.documents.formats import files
 from cortex.documents.formats.items import Entry, ReadOptions, Skip
-from cortex.documents.formats.records import (
-    columns,
-    json_keys,
-    json_records,
-    nested_notes,
-    record_items,
-    tracker_records,
-)
+from cortex.documents.formats.records import columns, json_records, nested_notes, record_items
 from cortex.documents.formats.records.json_records import Record
 
 
@@ -30,7 +23,7 @@ def read(path: Path, name: str, options: ReadOptions) -> Iterator[Entry]:
 
 def _read_records(path: Path, options: ReadOptions, is_lines: bool) -> Iterator[Record | Entry]:
     head = files.read_text_head(path, options.encoding)
-    keys = json_keys.scan_keys(head)
+    keys = json_records.scan_keys(head)
     listed = head.lstrip().startswith("[") or any(map(columns.is_note_key, keys.outer - keys.lists))
     records = json_records.read_values(path, options.encoding, () if listed else columns.NOTE_LISTS)
     first = list(itertools.islice(records, 2))
@@ -48,7 +41,7 @@ def _read_records(path: Path, options: ReadOptions, is_lines: bool) -> Iterator[
             is_record = is_lines and not any(isinstance(inner, dict | list) for inner in record.value.values())
             yield from nested_notes.find_notes(record.where, record.value, options, depth=int(is_record))
         else:
-            yield structs.replace(record, value=tracker_records.flatten(record.value))
+            yield structs.replace(record, value=nested_notes.flatten_tracker_record(record.value))
 
 
 def _has_text(value: dict[str, Any], options: ReadOptions) -> bool:

@@ -1,16 +1,17 @@
 """Fact keys for records with ids. If an id repeats in a file, the file is either a log or the column is not an id."""
 
 import hashlib
+import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from msgspec import structs
 
 from cortex.base import limits
 from cortex.documents.formats import likeness
 from cortex.documents.formats.items import Entry, Item, Notice, SkippedEntry, sanitize_label
-from cortex.documents.formats.records import surveys
+from cortex.errors import CortexError
 
 # Repeats are detected among this many ids of a file. Of any others, the latest record is the value of its key.
 IMPORT_IDS_MAX = 1_000_000
@@ -23,6 +24,12 @@ _NO_ID = frozenset({"", "null", "none", "n/a", "#n/a", "nan", "\\n", "-", "?", "
 
 # The group and the person within which an id is unique.
 _Owner = tuple[str | None, str | None]
+
+# A file with more records or text than this is read twice instead of being held in memory.
+_BUFFERED_MAX = 200_000
+_BUFFERED_CHARS_MAX = 32 << 20
+# The memory that a cell needs apart from its text.
+_CELL_CHARS = 100
 
 
 class IdentifiedItem(Item, frozen=True, kw_only=True):
@@ -75,7 +82,7 @@ def read_change_time(value: Any) -> str:
 
 def assign_keys(read: Callable[[], Iterable[Entry]], name: str) -> Iterator[Entry]:
     """Yield a file's entries, with the key `name#id` for those with an id. Keep only a record's last version."""
-    return surveys.read_surveyed(read, _Survey(name))
+    return read_surveyed(read, _Survey(name))
 
 
 class _Survey:
@@ -181,3 +188,54 @@ def _are_versions(old: _Version, new: _Version) -> bool:
     if old.labels == new.labels:  # Without a new status or time, they may be the lines of one order or ticket.
         return False
     return bool(old.subject and new.subject) and likeness.are_alike(old.subject, new.subject)
+
+
+class Survey(Protocol):
+    """A comparison of a file's entries with each other."""
+
+    def applies_to(self, entry: Entry) -> bool: ...
+
+    def add(self, position: int, entry: Entry) -> None:
+        """Take note of an entry in the first pass."""
+
+    def resolve(self, position: int, entry: Entry) -> Entry:
+        """Return an entry's final form in the second pass."""
+
+    def list_notices(self) -> Iterator[Notice]: ...
+
+
+def read_surveyed(read: Callable[[], Iterable[Entry]], survey: Survey) -> Iterator[Entry]:
+    """Yield a file's resolved entries. Those before the first that the survey applies to are streamed."""
+    entries = iter(read())
+    start = 0
+    for entry in entries:
+        if survey.applies_to(entry):
+            break
+        start += 1
+        yield entry
+    else:
+        return
+    buffer, error = _scan(itertools.chain([entry], entries), survey)
+    yield from itertools.starmap(
+        survey.resolve, enumerate(itertools.islice(read(), start, None) if buffer is None else buffer)
+    )
+    if error is not None:
+        raise error
+    yield from survey.list_notices()
+
+
+def _scan(entries: Iterator[Entry], survey: Survey) -> tuple[list[Entry] | None, CortexError | None]:
+    """Survey all entries. Return them if they fit into memory, and the error that ended the file, if any."""
+    buffer: list[Entry] | None = []
+    chars = 0
+    try:
+        for position, entry in enumerate(entries):
+            survey.add(position, entry)
+            if buffer is not None:
+                buffer.append(entry)
+                if isinstance(entry, Item):
+                    chars += len(entry.content) + len(str(entry.meta)) + _CELL_CHARS * len(entry.cells or ())
+                buffer = buffer if chars <= _BUFFERED_CHARS_MAX and position < _BUFFERED_MAX else None
+    except CortexError as error:
+        return buffer, error
+    return buffer, None

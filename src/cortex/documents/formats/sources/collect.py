@@ -20,7 +20,6 @@ from cortex.documents.formats.items import ReadOptions
 from cortex.documents.formats.notes import exported, markdown
 from cortex.documents.formats.sources import folders, ignore_rules
 from cortex.documents.formats.sources.folders import FolderListing, SkippedFile
-from cortex.documents.formats.sources.web_files import WebFiles
 from cortex.errors import CortexError, Invalid, TooLarge
 from cortex.settings import document_naming
 from cortex.settings.document_naming import NamingContext, escape_name
@@ -43,6 +42,20 @@ _FORMAT_SUFFIXES = {
 }
 # Notion gives each export, and the archives inside it, a new random name. Fact keys leave these names out.
 _EXPORT_WRAPPER = re.compile(r"(?<=/)(?:[0-9a-f-]{36}_)?Export(?:Block)?-[0-9a-f-]{36}(?:-Part-\d+)?(?:\.zip)?/")
+
+_OUTPUT_FOLDERS = frozenset({"_build", "_site", "build", "dist", "target", "htmlcov", "lcov-report", "coverage"})
+# Sphinx, Doxygen, Javadoc, rustdoc, MkDocs and coverage.py leave one of these next to their pages.
+_OUTPUT_FILES = frozenset({
+    ".buildinfo", "searchindex.js", "doxygen.css", "element-list", "package-list", "search-index.js", "crates.js",
+    "sitemap.xml.gz", "coverage_html.js",
+})  # fmt: skip
+_TEMPLATE_FOLDERS = frozenset({"templates", "_templates", "layouts", "_layouts", "_includes", "partials", "views"})
+_MANIFESTS = frozenset({
+    "package.json", "pyproject.toml", "setup.py", "manage.py", "pom.xml", "build.gradle", "build.gradle.kts", "go.mod",
+    "Cargo.toml", "Gemfile", "composer.json", "mix.exs", "pubspec.yaml", "CMakeLists.txt",
+})  # fmt: skip
+_DOCUMENT_FOLDER = re.compile(r"(?i)docs?|documentation|notes|wiki|manual|adrs?|decisions")
+_SOURCE_SUFFIXES = (".md", ".org", ".rst", ".adoc")
 
 
 class LineOrigin(Struct, frozen=True, array_like=True):
@@ -238,3 +251,38 @@ class SourceFiles(ExitStack):
                 if file.tell() > limits.IMPORT_FILE_BYTES_MAX:
                     raise TooLarge(f"standard input has more than {limits.IMPORT_FILE_BYTES_MAX} bytes", "split it")
         return structs.replace(source, path=str(path), name=source.name or f"stdin:{digest.hexdigest()[:12]}")
+
+
+class WebFiles:
+    """The HTML files below one folder. The folder that the user named never counts as build output or templates."""
+
+    def __init__(self, root: Path) -> None:
+        self._root = root
+        self._list_names = cache(_list_names)
+
+    def find_skip_reason(self, path: Path) -> str | None:
+        # Sphinx copies each source file into its output under such a name.
+        is_copy = path.name.endswith((".rst.txt", ".md.txt"))
+        if not is_copy and file_kinds.find_document_format(path.name) != "html":
+            return None
+        if file_kinds.is_from_notion(path.name):
+            return None
+        if not self._list_names(path.parent).isdisjoint(path.stem + suffix for suffix in _SOURCE_SUFFIXES):
+            return "built from the document with the same name"
+        folder = self._root
+        is_source = not _MANIFESTS.isdisjoint(self._list_names(self._root))
+        for name in path.relative_to(self._root).parts[:-1]:
+            if name.endswith("_files") and f"{name.removesuffix('_files')}.html" in self._list_names(folder):
+                return "a part of a saved web page"
+            folder /= name
+            if name in _OUTPUT_FOLDERS or not _OUTPUT_FILES.isdisjoint(self._list_names(folder)):
+                return "built by a program: pass its folder to import it"
+            if name in _TEMPLATE_FOLDERS:
+                return "a page template"
+            has_manifest = not _MANIFESTS.isdisjoint(self._list_names(folder))
+            is_source = has_manifest or (is_source and not _DOCUMENT_FOLDER.fullmatch(name))
+        return "HTML in a program's source: pass its path to import it" if is_source and not is_copy else None
+
+
+def _list_names(folder: Path) -> frozenset[str]:
+    return frozenset(os.listdir(folder))  # noqa: PTH208 - only the names are needed

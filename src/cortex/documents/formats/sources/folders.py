@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cortex.base.result import Result
 from cortex.base.rule_scopes import AGENT_FOLDERS
-from cortex.documents.formats import conflict_copies, file_kinds
+from cortex.documents.formats import conflict_markers, file_kinds
 from cortex.documents.formats.notes.decisions import FOLDER_NAMES
 from cortex.documents.formats.sources import ignore_rules
 from cortex.documents.formats.sources.ignore_rules import IgnoreFile
@@ -74,8 +74,8 @@ def may_hold_notes(name: str) -> bool:
 
 def find_boilerplate_reason(path: Path) -> str | None:
     """Return the reason why a Markdown file is not a note, judging by its name, or None."""
-    if conflict_copies.is_conflict_copy(path.name):
-        return conflict_copies.REASON
+    if conflict_markers.is_conflict_copy(path.name):
+        return conflict_markers.REASON
     if _CORTEX_RULE.fullmatch(path.name) and path.parent.name in {"rules", "instructions"}:
         return "Cortex generated it"
     if _RECORD_TEMPLATE.fullmatch(path.name) and re.fullmatch(FOLDER_NAMES, path.parent.name):
@@ -127,8 +127,8 @@ class FolderListing:
             is_folder = entry.is_dir(follow_symlinks=False)
             if ignore_rules.is_ignored(path, rules, is_folder=is_folder):
                 reason: str | None = "ignored by .gitignore"
-            elif conflict_copies.is_conflict_copy(name):
-                reason = conflict_copies.REASON
+            elif conflict_markers.is_conflict_copy(name):
+                reason = conflict_markers.REASON
             elif entry.is_symlink():
                 reason = "a symbolic link: pass its path to import it"
             else:

@@ -8,16 +8,18 @@ from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
 
+import msgspec
 from msgspec import Struct, field, structs
 
-from cortex.base import times
+from cortex.base import limits, times
+from cortex.base.request_base import Instant, LastInstant, Run
 from cortex.base.system.client_folders import locate_client_folders
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, CortexError, Forbidden, Invalid, NotFound
 from cortex.memory.erasure.erasure import select_unerased
 from cortex.memory.erasure.withdrawal_records import Record
 from cortex.memory.facts import lookup
-from cortex.memory.model import Fact
+from cortex.memory.model import UNCONFIRMED_KEY, Fact
 from cortex.memory.ops.erasure import report
 from cortex.memory.ops.erasure.requests import BulkErasure, DeleteProject, ErasureRequest, ForgetFacts
 from cortex.memory.ops.erasure.stores import LocalStore, Part, ServerPart, Store, Stores
@@ -26,6 +28,7 @@ from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.ops.facts.write import ForgetFact
 from cortex.memory.versions import histories, moves
 from cortex.ops.code_files import list_workspace_names
+from cortex.ops.context import Context
 from cortex.sessions.kept import turns
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER, check_name, find_user_home
@@ -34,6 +37,13 @@ from cortex.settings.project_detection import USER, check_name, find_user_home
 _TRANSCRIPTS = {"claude": "projects", "codex": "sessions", "copilot": "session-state", "gemini": "tmp"}
 # A shortened id matches no transcript, but its end would match the session's episode and rules.
 _SHORTENED_ID = re.compile(r"[0-9a-f-]{1,31}")
+
+# A copy is dated by the server's clock.
+_CLOCK_DIFFERENCE_SECONDS = 3_600
+_UNCONFIRMED = (
+    f"SELECT {lookup.COLUMNS} {lookup.FROM} WHERE r.fact_id IN (SELECT value FROM json_each(?)) AND r.number = 1"
+    f""" AND r.meta -> '$."{UNCONFIRMED_KEY}"' IS NOT NULL AND p.name <> '{USER}'"""
+)
 
 
 class Erasure(Struct):
@@ -113,8 +123,6 @@ async def _find_delivered(erasure: Erasure) -> None:
     stores = erasure.stores
     if stores.client is None or stores.private is None:
         return
-    from cortex.memory.ops.erasure.unconfirmed_stores import find_delivered  # only a server's client needs it
-
     ids = [fact_id for part in erasure.parts for fact_id in part.ids]
     copies = await find_delivered(stores.private.ctx, stores.shared.run, ids)
     if copies is not None and not (copies and set(copies).issubset(ids)):
@@ -320,3 +328,27 @@ async def follow_shares(stores: Stores, request: ErasureRequest) -> ErasureReque
     if isinstance(request, ForgetFacts):
         return structs.replace(request, ids=[await follow(name) for name in request.ids])
     return request
+
+
+async def find_delivered(private: Context, server: Run, fact_ids: list[str]) -> list[str] | None:
+    """Return the ids of the server's copies, or None if it has none. The list is empty if it cannot be asked."""
+
+    def read(tx: Tx) -> list[Fact]:
+        return list(map(lookup.decode_fact, tx.execute(_UNCONFIRMED, (msgspec.json.encode(fact_ids).decode(),))))
+
+    copies = []
+    for fact in await private.database.read(read):
+        # The texts are compared here, because the server may never have seen this one.
+        since = times.add_seconds(fact.valid_from, seconds=-_CLOCK_DIFFERENCE_SECONDS)
+        until = times.add_seconds(fact.valid_from, seconds=_CLOCK_DIFFERENCE_SECONDS)
+        request = ListFacts(
+            project=fact.project, since=Instant(since), until=LastInstant(until), every=True, limit=limits.PAGE_MAX
+        )
+        try:
+            page = await server(request)
+        except CortexError:
+            return []
+        copies += [other.id for other in page.facts if other.content == fact.content]
+        if page.next is not None and not copies:
+            return []
+    return copies or None

@@ -1,26 +1,33 @@
 """Export of facts as JSON lines, CSV or a folder of Markdown, all of which `import` can read."""
 
+import hashlib
+import math
+import re
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
 import msgspec
-from msgspec import Meta
+from msgspec import Meta, structs
 
+from cortex.base import limits
 from cortex.base.formats import FACTS_FORMAT
 from cortex.base.result import Incomplete, Result
 from cortex.base.system import files
 from cortex.db.connect import Tx, query_integer
+from cortex.documents.formats.notes import exported
 from cortex.documents.formats.records import exported_facts
+from cortex.documents.formats.records.exported_facts import IMPORT_REVISIONS_MAX
 from cortex.errors import Invalid
+from cortex.ledger.carried_decisions import FactDecisions
+from cortex.ledger.fact_fields import FACT_FIELDS
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated, pages, sources, validity
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
-from cortex.memory.ops.export import export_markdown
-from cortex.memory.ops.export.export_retired import RetiredRevisions
 from cortex.memory.projects import projects
 from cortex.memory.review import exporting
 from cortex.memory.versions import histories
@@ -37,6 +44,17 @@ _IS_LAST_REVISION = (
     "r.id = (SELECT o.id FROM revision AS o WHERE o.fact_id = r.fact_id"
     " ORDER BY o.retired_at IS NULL DESC, o.number DESC LIMIT 1)"
 )
+
+EXPORT_FILE_FACTS = 1_000
+EXPORT_FILE_BYTES = 1 << 20
+
+_NAME_CHARS_MAX = 40
+# File names that Windows reserves, or that agents would load as their instructions.
+_RESERVED = re.compile(r"con|prn|aux|nul|com\d|lpt\d|agents|claude|gemini|cortex|template|")
+
+# Half of the import limit, so that a line still fits after another JSON encoder rewrites it.
+_LINE_BYTES_MAX = limits.IMPORT_LINE_BYTES_MAX // 2
+_FIELDS = ("id", "project", *FACT_FIELDS, "recorded_at", "retired_at", "actor")
 
 
 class ExportReport(Result, frozen=True, kw_only=True):
@@ -176,7 +194,7 @@ def count_retracted(tx: Tx, filters: Filters) -> int:
 
 def _write_target(tx: Tx, filters: Filters, target: Path, request: ExportFacts, ctx: Context) -> int:
     if request.format == "markdown":
-        return export_markdown.write_folder(tx, filters, target, ctx, _choose_screen(ctx, request))
+        return _write_folder(tx, filters, target, ctx, _choose_screen(ctx, request))
     count = 0
     with files.create_file(target) as file:
         for count in _write_facts(tx, filters, request, file.write, ctx):
@@ -243,3 +261,111 @@ def encode_line(fact: Fact, not_current: str | None, retired: RetiredRevisions |
     if retired is not None and (revisions := retired.take(fact)):
         exported[exported_facts.RETIRED] = revisions
     return msgspec.json.encode(exported) + b"\n"
+
+
+def _write_folder(tx: Tx, filters: Filters, target: Path, ctx: Context, screen: Callable[[Fact], Fact]) -> int:
+    """Create the folder `target` atomically. Return the number of facts written."""
+    condition, bindings = filters.to_sql()
+    rows = tx.execute(f"SELECT DISTINCT p.name {lookup.FROM} WHERE {condition} ORDER BY 1", bindings).fetchall()
+    export_id = ctx.new_id()
+    now = compute_effective_now(tx, ctx.now())
+    count = 0
+    decisions = exporting.read_all_decisions(tx)
+    with files.create_folder(target) as folder:
+        for project in (str(name) for (name,) in rows):
+            header = exported.ExportHeader(project, export_id, FACTS_FORMAT)
+            for suffix, title, facts in _plan_files(tx, structs.replace(filters, projects=(project,)), now, decisions):
+                text = exported.format_file(header, project + title, list(map(screen, facts)))
+                files.write_atomically(folder / f"{_choose_file_stem(project)}{suffix}.md", text.encode())
+                count += len(facts)
+                ctx.progress(count, 0, target.name)
+    return count
+
+
+def _plan_files(
+    tx: Tx, filters: Filters, now: str, decisions: dict[str, FactDecisions]
+) -> Iterator[tuple[str, str, list[Fact]]]:
+    """Yield the suffix, title and facts of each file of a project.
+
+    History files must sort first. If a key has several values with the same start time, the last one imported becomes
+    current.
+    """
+    current: set[str] = set()
+    for number, facts in enumerate(_split_into_files(gated.iter_facts(tx, filters, TimeView(now)), decisions), start=1):
+        current.update(fact.id for fact in facts)
+        facts.sort(key=lambda fact: (fact.type, fact.thread or "", fact.seq or 0))
+        yield "" if number == 1 else f".part-{number:03}", "", facts
+    others = (fact for fact in gated.iter_facts(tx, filters, TimeView(None)) if fact.id not in current)
+    for number, facts in enumerate(_split_into_files(others, decisions), start=1):
+        yield f".history-{number:03}", ": no longer true, or not yet", facts
+
+
+def _split_into_files(facts: Iterable[Fact], decisions: dict[str, FactDecisions]) -> Iterator[list[Fact]]:
+    chunk: list[Fact] = []
+    size = 0
+    for fact in facts:
+        chunk.append(exporting.mark_for_export(fact, decisions))
+        size += len(msgspec.json.encode(chunk[-1]))
+        if len(chunk) == EXPORT_FILE_FACTS or size >= EXPORT_FILE_BYTES:
+            yield chunk
+            chunk = []
+            size = 0
+    if chunk:
+        yield chunk
+
+
+def _choose_file_stem(project: str) -> str:
+    """Return a portable file name that is unique per project, even on case-insensitive file systems."""
+    plain = re.sub(r"[^\w-]+", "-", project.lower()).strip("-")[:_NAME_CHARS_MAX]
+    if plain == project == project.casefold() and not _RESERVED.fullmatch(plain):
+        return plain
+    return f"{plain or 'project'}~{hashlib.sha256(project.encode()).hexdigest()[:8]}"
+
+
+# Retired revisions, nested inside the lines of a complete export. Search ranking uses word statistics that include
+# them, so a restored database needs them to give the same results. They cannot have their own lines, because programs
+# treat every line as an unretracted fact.
+
+
+class RetiredRevisions:
+    """Spreads retired revisions evenly over the lines of their own project, so that filtering by project is safe."""
+
+    def __init__(self, tx: Tx, filters: Filters, screen: Callable[[Fact], Fact]) -> None:
+        self._screen = screen
+        self._tx = tx
+        self._reader = filters.reader
+        self._lines_left: Counter[str] = Counter()
+        self._retracted: defaultdict[str, deque[str]] = defaultdict(deque)
+        self._revised: set[str] = set()
+        condition, bindings = filters.to_sql()
+        rows = tx.execute(
+            "SELECT r.fact_id, (SELECT name FROM project WHERE id = r.project_id), count(*), count(r.retired_at)"
+            f" {lookup.FROM} WHERE {condition} GROUP BY r.fact_id ORDER BY r.fact_id",
+            bindings,
+        )
+        for fact_id, project, revisions, retired in rows:
+            if retired == revisions:
+                self._retracted[project].append(fact_id)
+                continue
+            self._lines_left[project] += 1
+            if retired:
+                self._revised.add(fact_id)
+
+    def take(self, fact: Fact) -> list[msgspec.Raw]:
+        """Return the revisions to nest in a fact's line: some retracted facts, then its own, as many as fit."""
+        waiting = self._retracted[fact.project]
+        share = math.ceil(len(waiting) / self._lines_left[fact.project])
+        self._lines_left[fact.project] -= 1
+        fact_ids = [fact.id] if fact.id in self._revised else []
+        fact_ids += [waiting.popleft() for _ in range(share)]
+        room = _LINE_BYTES_MAX - len(msgspec.json.encode(fact))
+        taken: deque[msgspec.Raw] = deque()
+        for fact_id in fact_ids:
+            history = [one for one in gated.read_history(self._tx, self._reader, fact_id) if one.retired_at is not None]
+            for revision in map(self._screen, history[::-1][: IMPORT_REVISIONS_MAX - 1]):
+                encoded = msgspec.json.encode({name: getattr(revision, name) for name in _FIELDS})
+                if len(encoded) > room:
+                    break
+                room -= len(encoded)
+                taken.appendleft(msgspec.Raw(encoded))
+        return list(taken)

@@ -14,7 +14,7 @@ from cortex.base.quoting import format_label
 from cortex.base.user_projects import is_user_project
 from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
 from cortex.memory.anchors import stored
-from cortex.memory.anchors.mentions import find_mentions
+from cortex.memory.anchors.stored import find_mentions
 from cortex.memory.model import Fact, RevisionContent, StoredFact
 from cortex.memory.ops.anchor_states import attach_anchors, load_code_jobs
 from cortex.memory.ops.facts.commands import STORED_COMPARED_MAX, FactsStored

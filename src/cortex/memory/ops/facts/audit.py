@@ -21,7 +21,7 @@ from cortex.base.subscribed_projects import is_subscribed_project
 from cortex.documents.formats import readers
 from cortex.errors import Invalid, NotFound
 from cortex.memory.anchors import gone
-from cortex.memory.audit import audit_rules, audit_updates
+from cortex.memory.audit import audit_rules
 from cortex.memory.audit.audit_rules import AuditedText, AuditFinding, Kind
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import has_private_user_project
@@ -247,7 +247,7 @@ def _list_findings(request: AuditFacts, sample: AuditSample) -> list[AuditFindin
     findings += [finding for finding in by_rules if finding.kind != "stale" or finding.about[0].id not in outdated]
     if request.paths or (request.kinds and "update" not in request.kinds):
         return findings
-    return [*findings, *audit_updates.report_updates(sample.statements, findings)]
+    return [*findings, *audit_rules.report_updates(sample.statements, findings)]
 
 
 def _build_report(request: AuditFacts, sample: AuditSample, findings: list[AuditFinding]) -> AuditReport:

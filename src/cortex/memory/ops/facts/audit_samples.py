@@ -21,7 +21,7 @@ from cortex.memory.audit import audit_rules
 from cortex.memory.audit.audit_rules import AuditedText, Kind
 from cortex.memory.embed import model_files
 from cortex.memory.facts import lookup
-from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.facts.counts import is_foreign
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.project_access import ProjectAccess

@@ -1,6 +1,6 @@
 """Journal commands for facts. They are plain data, so they have the same effect on every machine and on replay."""
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import ClassVar
 
@@ -9,14 +9,14 @@ from msgspec import Struct, json, structs
 from cortex.base import limits, times
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
-from cortex.db.connect import Tx, query_integer
-from cortex.documents.stored import entry_marks, import_runs
+from cortex.db.connect import Tx, query_integer, query_value
+from cortex.documents.stored import file_parts, import_runs
 from cortex.errors import CortexError, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import LOST_ID_KEY
-from cortex.memory.changes import bulk_insert, facts, merge_projects, thread_numbers
+from cortex.ledger.mark_entries import LOST_ID_KEY, REPEATED
+from cortex.memory.changes import bulk_insert, facts, merge_projects
 from cortex.memory.changes.facts import Inserted
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import gated
 from cortex.memory.gate.audience import is_personal
 from cortex.memory.gate.labels import has_state
@@ -38,7 +38,7 @@ from cortex.memory.model import (
     make_stored_fact,
     make_written_fact,
 )
-from cortex.memory.ops.facts import repeats, replacing
+from cortex.memory.ops.facts import replacing
 from cortex.memory.projects import projects
 from cortex.memory.search import dialogue_windows, near_duplicates
 from cortex.memory.search.near_duplicates import TextFingerprint
@@ -48,6 +48,18 @@ from cortex.ops.operation import Order
 from cortex.trust.admission import policy
 
 STORED_COMPARED_MAX = 20
+
+# A repeat within this time is taken for a retry, unless something else was written in between.
+RETRY_SECONDS = 60
+
+_LAST_WRITE = "SELECT ts FROM ledger_log WHERE active = 1 AND log = 'transactions'"
+_HAS_VALUE = f"SELECT 1 {lookup.FROM} WHERE p.name = ? AND r.key = ? AND r.retired_at IS NULL"
+
+# Retracted turns count too, since a query of the past still shows them.
+_LAST_SEQ = (
+    "SELECT ifnull(max(seq), -1) FROM revision"
+    " WHERE project_id = (SELECT id FROM project WHERE name = ?) AND thread = ?"
+)
 
 
 @contextmanager
@@ -108,8 +120,8 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         ]
 
     def _store(self, tx: Tx, log: LogAppender) -> list[StoredFact]:
-        if any(map(thread_numbers.lacks_number, self.facts)):
-            numbered = structs.replace(self, facts=tuple(thread_numbers.number_turns(tx, self.facts)))
+        if any(map(_lacks_number, self.facts)):
+            numbered = structs.replace(self, facts=tuple(_number_turns(tx, self.facts)))
             return numbered._store(tx, log)  # noqa: SLF001 - a copy of this command
         # Bulk loads skip comparison and fingerprinting, for speed.
         store = self._store_bulk if len(self.facts) > STORED_COMPARED_MAX else self._store_compared
@@ -122,7 +134,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     def _match_key(self, tx: Tx, log: LogAppender, new: RevisionContent) -> RevisionContent:
         if not self.is_stated or new.thread is not None:
             return new
-        return repeats.match_key(tx, log, new, may_revise=self._may_change(tx, new))
+        return match_key(tx, log, new, may_revise=self._may_change(tx, new))
 
     def _insert(
         self, tx: Tx, log: LogAppender, new: RevisionContent, fingerprint: TextFingerprint, *, adds_window: bool
@@ -131,7 +143,7 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
         result = facts.insert(tx, log, matched, fingerprint, adds_window=adds_window, by_meta=self.by_meta)
         # A text with the same date, or at the same place in a thread, is the same statement.
         if result.duplicate and self.is_stated and not (new.dated or new.thread) and self._may_change(tx, new):
-            return result._replace(fact=repeats.record_repeat(tx, log, result.fact))
+            return result._replace(fact=_record_repeat(tx, log, result.fact))
         return result
 
     def _add_audience(self, new: RevisionContent, fact: StoredFact) -> StoredFact:
@@ -201,9 +213,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
     ) -> list[ChainFact]:
         """End the facts that a new fact replaces. If the previous value of its key was pinned, move the pin to it."""
         if duplicate and self._may_change(tx, new):
-            entry_marks.note_restated(tx, log, lookup.get_current(tx, fact_id))
+            file_parts.note_restated(tx, log, lookup.get_current(tx, fact_id))
         if not duplicate and new.key is not None and new.inherits_pin:
-            pins.pass_pin_by_key(tx, log, fact_id, new.project)
+            marks.pass_pin_by_key(tx, log, fact_id, new.project)
         if not new.replaces:
             return []
         since = facts.date_from_recording(new, log.ts).valid_from
@@ -218,7 +230,9 @@ class FactsStored(Command[list[StoredFact]], frozen=True, kw_only=True, tag="fac
 def _add_succession(tx: Tx, log: LogAppender, fact: StoredFact, ended: list[ChainFact]) -> StoredFact:
     if not ended and fact.slot_before is None:
         return fact
-    return structs.replace(fact, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=_describe_gap(tx, fact))
+    return structs.replace(
+        fact, replaced=ended, pinned=marks.is_pinned(tx, log, fact.id), notes=_describe_gap(tx, fact)
+    )
 
 
 def _describe_gap(tx: Tx, fact: StoredFact) -> list[str]:
@@ -374,7 +388,7 @@ class FactRevised(Command[WrittenFact], frozen=True, kw_only=True, tag="fact_rev
             from cortex.trust.ops.admission.proposing import describe_waiting  # few facts are proposals
 
             notes += describe_waiting(tx, fact, log.ts)
-        return structs.replace(answer, replaced=ended, pinned=pins.is_pinned(tx, log, fact.id), notes=notes)
+        return structs.replace(answer, replaced=ended, pinned=marks.is_pinned(tx, log, fact.id), notes=notes)
 
 
 class FactRetracted(Command[ChangedFact], frozen=True, kw_only=True, tag="fact_retracted"):
@@ -465,3 +479,56 @@ class ImportAdvanced(Command[import_runs.ImportRun], frozen=True, kw_only=True, 
 
     def apply(self, tx: Tx, log: LogAppender) -> import_runs.ImportRun:
         return import_runs.advance(tx, log, self.run, self.facts)
+
+
+def match_key(tx: Tx, log: LogAppender, new: RevisionContent, *, may_revise: bool) -> RevisionContent:
+    """Give a key to whichever lacks it: a new fact, or the current fact with its text. Return the fact to store."""
+    for row_id in near_duplicates.find_same_text(tx, new.project, new.content, has_key=new.key is None):
+        same = lookup.get_revision(tx, row_id)
+        repeat = structs.replace(new, key=same.key)
+        if same.id in new.replaces or facts.find_duplicate(tx, repeat, log.ts, log.actor, by_meta=True) != same.id:
+            continue
+        if new.key is None:
+            return repeat
+        # An earlier start would rewrite the key's history, and the next vote on a revision begins a new tally.
+        is_first_value = query_value(tx, _HAS_VALUE, (new.project, new.key)) is None
+        is_plain = same.source is None and not replacing.has_votes(tx, same)
+        if may_revise and is_first_value and is_plain and marks.can_mark(tx, log.actor):
+            replacing.record_again(tx, log, structs.replace(same, key=new.key))
+    return new
+
+
+def _record_repeat(tx: Tx, log: LogAppender, fact: Fact) -> Fact:
+    """Record that a fact was stated again just now, unless this is a retry or the agent is unvouched."""
+    is_recent = log.ts < times.add_seconds(fact.stated_at, seconds=RETRY_SECONDS)
+    is_retry = is_recent and str(query_value(tx, _LAST_WRITE)) <= fact.stated_at
+    if is_retry or not marks.can_mark(tx, log.actor):
+        return fact
+    marks.write_mark(tx, log, REPEATED, fact.id, fact.project, times.to_micros(log.ts))
+    return structs.replace(fact, repeated_at=log.ts)
+
+
+# Numbers the turns of threads. This runs in the write transaction, so two processes never choose the same number.
+
+
+def _number_turns(tx: Tx, facts: Sequence[RevisionContent]) -> Iterator[RevisionContent]:
+    """Put each fact with a thread but no `seq` after the stored turns and those that the batch numbers itself."""
+    threads = {(new.project, new.thread) for new in facts if _lacks_number(new)}
+    last = {thread: query_integer(tx, _LAST_SEQ, thread) for thread in threads}
+    for new in facts:
+        thread = new.project, new.thread
+        if new.seq is not None and thread in last:
+            last[thread] = max(last[thread], new.seq)
+    for new in facts:
+        if not _lacks_number(new):
+            yield new
+            continue
+        thread = new.project, new.thread
+        if last[thread] >= limits.SEQ_MAX:
+            raise Invalid(f"the thread {new.thread!r} has reached the highest `seq`", "pass `seq`, or use a new thread")
+        last[thread] += 1
+        yield structs.replace(new, seq=last[thread])
+
+
+def _lacks_number(new: RevisionContent) -> bool:
+    return new.thread is not None and new.seq is None

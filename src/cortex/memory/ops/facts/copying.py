@@ -12,13 +12,13 @@ from cortex.base import limits
 from cortex.base.ids import shorten_id
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, query_value
-from cortex.documents.stored import entry_marks, team
+from cortex.documents.stored import file_parts, team
 from cortex.documents.stored.file_parts import FilePart
 from cortex.errors import Conflict, Forbidden, Invalid, RevisionConflict
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import MOVED
 from cortex.memory.changes import facts
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import audience
 from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
@@ -87,11 +87,11 @@ class FactMoved(Command[StoredFact], frozen=True, kw_only=True, tag="fact_moved"
         copy = structs.replace(copy, id=self.new_id, project=self.project)
         (new,) = FactsStored(actor=self.actor, at=self.at, facts=(copy,)).apply(tx, log)
         histories.join(tx, log, old.id, new.id, new.project)
-        entry_marks.pass_restated(tx, log, old.id, new.id, new.project)
-        pins.pass_pin(tx, log, old.id, new.id, new.project)
+        file_parts.pass_restated(tx, log, old.id, new.id, new.project)
+        marks.pass_pin(tx, log, old.id, new.id, new.project)
         if old.verdict != "none" or old.consensus_score != 1:
             notes.append("Its votes stay with the old id.")
-        return structs.replace(new, pinned=pins.is_pinned(tx, log, new.id), notes=[*notes, *new.notes])
+        return structs.replace(new, pinned=marks.is_pinned(tx, log, new.id), notes=[*notes, *new.notes])
 
 
 def _read_unmoved(tx: Tx, fact_id: str, if_revision: int | None) -> Fact:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import closing, suppress
-from typing import Annotated, cast
+from typing import Annotated, Any, cast
 
 import apsw
 from msgspec import Meta, Struct, structs
@@ -14,10 +14,11 @@ from cortex.db.sqlite_errors import is_out_of_space
 from cortex.errors import Conflict, CortexError, Invalid, NotFound
 from cortex.memory.anchors.stored import strip_records
 from cortex.memory.background import backlog
+from cortex.memory.gate import gated
 from cortex.memory.gate.labels import has_state, list_doubts
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
-from cortex.memory.graph import extract, name_patterns, relation_words, tables, traversal
+from cortex.memory.graph import extract, name_patterns, tables, traversal
 from cortex.memory.graph.entity_graph import (
     EntityGraph,
     EntitySummary,
@@ -62,6 +63,14 @@ EntityKind = Annotated[
 ]
 Partial = Annotated[bool, Meta(description="True if some facts were left out. `notes` says why.")]
 _TYPE = "relation"
+
+MENTIONS_MAX = 20
+
+# The order of the join makes SQLite start at the fact, and not read its whole project.
+_CURRENT = (
+    "SELECT r.id FROM revision AS r CROSS JOIN project AS p ON p.id = r.project_id"
+    " WHERE r.fact_id = ? AND p.name = ? AND +r.retired_at IS NULL"
+)
 
 
 class EntityList(Result, frozen=True, kw_only=True):
@@ -257,7 +266,7 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     predicate: Annotated[
         str,
         Meta(
-            description=f"The relation: {', '.join(relation_words.PREDICATES)}, or your own word.",
+            description=f"The relation: {', '.join(extract.PREDICATES)}, or your own word.",
             min_length=1,
             max_length=limits.TYPE_CHARS_MAX,
         ),
@@ -275,7 +284,7 @@ class RelateEntities(Request[StoredFact], frozen=True, kw_only=True):
     def check(self) -> None:
         for name in ("subject", "predicate", "object", "subject_kind", "object_kind"):
             fields.check_name(name, getattr(self, name))
-        if relation_words.normalize_predicate(self.predicate) is None:
+        if extract.normalize_predicate(self.predicate) is None:
             raise Invalid(f"invalid predicate {self.predicate!r}", "say how the two are related, such as uses or owns")
         if name_patterns.make_comparison_key(
             name_patterns.clean_name(self.subject) or ""
@@ -413,3 +422,42 @@ async def _extract_pending(ctx: Context) -> int:
             if not is_out_of_space(error):
                 raise
     return await ctx.database.read(lambda tx: backlog.count_unextracted(tx, ctx.reach))
+
+
+# The texts behind the dashboard's graph. This variant of `graph.show` reads only this machine's databases.
+
+
+class Mentions(Struct, frozen=True):
+    """The ids of the latest facts that mention an entity, and those facts and the requested ones by id."""
+
+    latest: list[str]
+    facts: dict[str, Fact]
+
+
+class ReadMentions(Request[Mentions], frozen=True, kw_only=True):
+    """Read the facts that mention an entity, and other facts of its project."""
+
+    entity: EntityName
+    project: fields.Project | None
+    other_ids: list[str]
+
+
+async def _read_mentions(ctx: Context, request: ReadMentions) -> Mentions:
+    project = fields.project_name(ctx, request.project)
+
+    def read(files: list[FactSource], now: str) -> Mentions:
+        entities = EntityGraph(build_sources(ctx, files, project, TimeView(now)))
+        node = traversal.find_entity(entities, request.entity)
+        latest = [] if node is None else entities.list_mentioning_facts(node, limit=MENTIONS_MAX)
+        facts = {}
+        for fact_id in {*latest, *request.other_ids}:
+            for tx, filters in files:
+                row_id: Any = tx.execute(_CURRENT, (fact_id, project)).get if filters.projects else None
+                if row_id is not None and (found := gated.read_rows(tx, filters.reader, [row_id])):
+                    facts[fact_id] = found[row_id]
+        return Mentions(latest, facts)
+
+    return await (await open_sources(ctx)).read(fields.filters(ctx, "derived", (project,)), read)
+
+
+read_mentions = structs.replace(show, request=ReadMentions, response=Mentions, run=_read_mentions)

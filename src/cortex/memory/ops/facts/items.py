@@ -12,8 +12,7 @@ from cortex.memory.facts.application_data import ITEM_TYPE
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import compute_effective_now
 from cortex.memory.items import item_queries, json_text, names
-from cortex.memory.items.item_format import ItemOrder, ItemScope, ItemState, select_items
-from cortex.memory.items.value_filter import Matcher, compile_value_filter
+from cortex.memory.items.item_format import ItemOrder, ItemScope, ItemState, Matcher, compile_value_filter, select_items
 from cortex.memory.model import Fact
 from cortex.memory.ops.search import search
 from cortex.memory.ops.search.fact_query import OpenQuery, SearchWords

@@ -17,7 +17,7 @@ from cortex.memory.messages import rules
 from cortex.memory.messages.shapes import ChatInput, name_message, to_plain
 from cortex.memory.model import StoredFact
 from cortex.memory.ops.facts.write import NewFact, StoredFacts, StoreFacts
-from cortex.memory.search.dialogue_roles import classify_speaker
+from cortex.memory.search.speakers import classify_speaker
 from cortex.ops import fields
 
 # A turn that is labelled with its role, and whose text begins with one or two words and a colon.

@@ -12,17 +12,17 @@ from cortex.db.connect import Tx
 from cortex.errors import CortexError
 from cortex.memory.embed import model_files
 from cortex.memory.facts import application_data, lookup
-from cortex.memory.facts.language_share import is_foreign
+from cortex.memory.facts.counts import is_foreign
 from cortex.memory.gate import gated
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.index.vector_query import VectorFilter
 from cortex.memory.index.vector_store import PASSAGE
 from cortex.memory.model import NEAREST_MAX, ComparedBy, NearbyFact, RevisionContent, StoredFact
-from cortex.memory.nearest import word_overlap
-from cortex.memory.nearest.word_overlap import COMPARED_CHARS
 from cortex.memory.ops.sources import Sources, open_sources
 from cortex.memory.search.vector_filter import build_vector_filter
+from cortex.memory.statements import word_overlap
+from cortex.memory.statements.word_overlap import COMPARED_CHARS
 from cortex.ops.context import Context
 from cortex.sessions.kept import kept_sessions
 from cortex.settings.project_detection import USER

@@ -9,7 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, Forbidden
 from cortex.ledger.chain import LogAppender
-from cortex.memory.facts import lookup, marks, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate import audience, unvouched
 from cortex.memory.gate.labels import has_state
 from cortex.memory.gate.project_access import EVERYWHERE
@@ -60,7 +60,7 @@ class PinChanged(Command[PinResult], frozen=True, kw_only=True, tag="pin_changed
             raise Conflict(
                 f"cannot pin fact {shorten_id(fact.id)}: it is a proposal", "a maintainer accepts it in `cortex review`"
             )
-        changed = pins.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
+        changed = marks.set_pinned(tx, log, fact.id, fact.project, pinned=self.pinned)
         holder = slots.find_current_id(tx, fact.project, fact.key, log.ts)
         reason = explain_absence(tx, fact, holder, log.ts) if self.pinned else None
         return PinResult(

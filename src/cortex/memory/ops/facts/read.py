@@ -48,10 +48,10 @@ from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Steps, Terminal, Tool, operation
 from cortex.sessions.kept import session_turns, turns
-from cortex.sessions.kept.opened import OpenedConversation
+from cortex.sessions.kept.conversations import OpenedConversation
 from cortex.sessions.learned.records import Quote
 from cortex.trust.ops.votes.fact_votes import ShownVote, to_shown_vote
-from cortex.trust.ops.votes.last_resolution import AdminResolution, find_last_resolution
+from cortex.trust.ops.votes.tally import AdminResolution, find_last_resolution
 from cortex.trust.texts import fact_texts
 from cortex.trust.votes import log as logs
 from cortex.trust.votes import standing
@@ -140,7 +140,7 @@ async def show(ctx: Context, request: ShowFact) -> FactView:
     key's other values.
     """
     from cortex.memory.gate import validity  # imported late: a plain list does not need these
-    from cortex.sync.subscriptions.origins import read_origin
+    from cortex.sync.subscriptions.copies import read_origin
     from cortex.trust.admission.describing import describe_admission
 
     reader = ctx.describe_reader("maintenance").admit_turns()

@@ -13,7 +13,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.errors import Conflict, Invalid
 from cortex.ledger.chain import LogAppender
 from cortex.memory.changes import facts
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.memory.gate.tally_sql import select_tally
 from cortex.memory.gate.time_view import compute_effective_now
@@ -134,7 +134,7 @@ def end_replaced(
         if not later or later[0].id != new.id:
             refuse_replaced(old, later)
             if passes_pin:
-                pins.pass_pin(tx, log, old.id, new.id, new.project)
+                marks.pass_pin(tx, log, old.id, new.id, new.project)
             old = _end_fact(tx, log, old, new.id, choose_end(old, since, now), old_ids)
         ended.append(replacements.to_chain_fact(old))
     return ended

@@ -12,7 +12,7 @@ from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.mark_entries import ENDING_DIGITS
 from cortex.memory.changes import bulk_erase, bulk_insert, facts
-from cortex.memory.facts import change_versions, lookup, pins
+from cortex.memory.facts import change_versions, lookup, marks
 from cortex.memory.gate.audience import IS_COPY
 from cortex.memory.model import Fact, RevisionContent
 from cortex.memory.ops.erasure.commands import ERASE_BATCH_FACTS
@@ -72,7 +72,7 @@ class FactsCopied(Command[None], frozen=True, kw_only=True, tag="facts_copied"):
                 else:
                     facts.add_revision(tx, log, step.revision, None, may_restore=True)
                 if step.revision is not None and step.revision.pinned:
-                    pins.add_pin(tx, log, step.fact_id, step.revision.project)
+                    marks.add_pin(tx, log, step.fact_id, step.revision.project)
         change_versions.mark_changed(tx, {step.revision.project for step in self.steps if step.revision})
 
 

@@ -29,8 +29,7 @@ from cortex.memory.review.rows import FactRow
 from cortex.memory.review.undo_log import StepKind
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, Serving, Steps, Tool, operation
-from cortex.trust.ops.votes.person import cast_person_votes, check_passphrase, is_person
-from cortex.trust.ops.votes.scoring import score_voters
+from cortex.trust.ops.votes.person import cast_person_votes, check_passphrase, is_person, score_voters
 
 
 @operation(

@@ -32,10 +32,9 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Access, Private, Serving, operation
 from cortex.sessions.kept import captured
 from cortex.sessions.kept.kept_sessions import IS_SAVED_SESSION
-from cortex.trust.ops.votes.last_resolution import TRUTHS
-from cortex.trust.ops.votes.person import is_person, restore_person_vote
+from cortex.trust.ops.votes.person import is_person, restore_person_vote, score_voters
 from cortex.trust.ops.votes.resolve import ResolveFact
-from cortex.trust.ops.votes.scoring import score_voters
+from cortex.trust.ops.votes.tally import TRUTHS
 
 _QUOTED_CHARS = 60
 _NAME = re.compile(rf"[0-9a-f]{{{DECISION_DIGITS}}}|[0-9a-f]{{{ITEM_DIGITS}}}")

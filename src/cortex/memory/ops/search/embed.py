@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import time
 from collections.abc import Awaitable, Callable
 from typing import Annotated
 
@@ -10,7 +11,7 @@ from msgspec import Meta
 from cortex.base.plurals import format_count
 from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
-from cortex.errors import Unavailable
+from cortex.errors import CortexError, Unavailable
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Request, Serving, Terminal, operation
 from cortex.sessions.ops.kept_turns import embed_turns
@@ -115,3 +116,26 @@ async def _run_with_pauses(ctx: Context, step: Callable[[], Awaitable[int | None
             )
         ctx.progress(0, pending, f"the embedder asks for a pause of {pause:.0f} s")
         await asyncio.sleep(pause)
+
+
+async def catch_up(ctx: Context, *, for_ms: int) -> None:
+    """Process pending facts in both databases for about `for_ms`. The model is loaded only if a fact is pending.
+
+    A failure is recorded in the index instead of raised, and the facts stay pending for the next call.
+    """
+    until = time.monotonic() + for_ms / 1000
+    indexes = [ctx.semantic_index]
+    if not ctx.settings.is_private_file and ctx.private.exists():
+        try:
+            indexes.append((await ctx.private.open()).semantic_index)
+        except CortexError as error:
+            ctx.semantic_index.record_error(error)
+    # Process the new facts in both databases first, and the older backlog afterwards.
+    for place, index in enumerate(indexes):
+        await index.try_embed_pending(for_ms=max(1, round(1000 * (until - time.monotonic()) / (len(indexes) - place))))
+    for index in reversed(indexes):
+        try:
+            if (left := until - time.monotonic()) > 0:
+                await index.link_backlog(seconds=left)
+        except CortexError as error:
+            index.record_error(error)

@@ -10,7 +10,7 @@ from cortex.base.anchors import SessionChange
 from cortex.db.connect import Tx
 from cortex.memory.anchors import stored
 from cortex.memory.anchors.briefing import BriefingAnchors, choose_mentioned, choose_nearby
-from cortex.memory.anchors.mentions import find_mentions, find_paths
+from cortex.memory.anchors.stored import find_mentions, find_paths
 from cortex.memory.gate.sources import FactSource, split_included
 from cortex.memory.gate.time_view import Period, TimeView
 from cortex.memory.model import Fact

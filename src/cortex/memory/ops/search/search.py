@@ -12,7 +12,7 @@ from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import Invalid
 from cortex.memory.anchors import stored
-from cortex.memory.anchors.mentions import find_paths
+from cortex.memory.anchors.stored import find_paths
 from cortex.memory.background import backlog
 from cortex.memory.facts import lookup
 from cortex.memory.gate import gated

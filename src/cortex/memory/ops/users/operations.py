@@ -21,7 +21,7 @@ from cortex.memory.ops.facts.messages import AddedMessages, add_messages
 from cortex.memory.ops.facts.read import FactHistory, FactPage, FactView, ListFacts, ReadHistory
 from cortex.memory.ops.facts.threads import MessagePage, ThreadPage
 from cortex.memory.ops.search.search import SearchResult
-from cortex.memory.ops.users import chains, requests
+from cortex.memory.ops.users import requests
 from cortex.memory.ops.users.requests import UserExportPage
 from cortex.memory.recall.briefings import Briefing
 from cortex.ops.operation import Access, Effect, Operation, Serving, Steps, operation
@@ -225,7 +225,7 @@ async def erase_messages(store: UserStore, request: requests.EraseUserMessages) 
 
 
 @user_operation("checkpoint", "read", {})
-async def get_checkpoint(store: UserStore, request: chains.GetUserCheckpoint) -> chains.UserCheckpoint:
+async def get_checkpoint(store: UserStore, request: requests.GetUserCheckpoint) -> requests.UserCheckpoint:
     """Get the latest checkpoint of a user's chain, on PostgreSQL.
 
     Keep its `note` outside the database. A later verification can then detect a rollback.
@@ -234,7 +234,7 @@ async def get_checkpoint(store: UserStore, request: chains.GetUserCheckpoint) ->
 
 
 @user_operation("verify", "read", {}, slow=True)
-async def verify(store: UserStore, request: chains.VerifyUser) -> chains.UserVerification:
+async def verify(store: UserStore, request: requests.VerifyUser) -> requests.UserVerification:
     """Verify a user's chain and every stored text, on PostgreSQL.
 
     Check the result's `ok`. With an earlier `checkpoint`, this also detects a rollback.
@@ -243,7 +243,7 @@ async def verify(store: UserStore, request: chains.VerifyUser) -> chains.UserVer
 
 
 @user_operation("ledger", "read", {}, slow=True)
-async def export_ledger(store: UserStore, request: chains.ExportUserLedger) -> chains.UserLedger:
+async def export_ledger(store: UserStore, request: requests.ExportUserLedger) -> requests.UserLedger:
     """Export a user's chain for the offline verifier, on PostgreSQL."""
     raise _make_shared_ledger_error("export")
 

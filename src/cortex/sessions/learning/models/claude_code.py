@@ -5,7 +5,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from cortex.base.providers.causes import Cause, identify_cause
+from cortex.base.providers.retries import Cause, identify_cause
 from cortex.sessions.learning.models import failures
 from cortex.sessions.learning.models.program import SYSTEM_PROMPT, ClientModel
 from cortex.sessions.learning.models.providers import ClaudeProvider

@@ -8,9 +8,8 @@ from anyio import CapacityLimiter, to_thread
 from msgspec import Struct
 
 from cortex.base import outgoing, urls
-from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
 from cortex.base.providers.client import ProviderClient
-from cortex.base.providers.retries import RetryPolicy
+from cortex.base.providers.retries import Cause, ProviderLabel, RetryPolicy, identify_cause
 from cortex.errors import Invalid
 from cortex.sessions.learned.daily import ModelRoute
 from cortex.sessions.learning.models import failures

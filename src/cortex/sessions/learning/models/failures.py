@@ -6,8 +6,7 @@ whose output may repeat the prompt, the reply or an API key.
 
 import re
 
-from cortex.base.providers.causes import Cause, ProviderLabel, identify_cause
-from cortex.base.providers.retries import RetryPolicy
+from cortex.base.providers.retries import Cause, ProviderLabel, RetryPolicy, identify_cause
 from cortex.errors import TimedOut, TooLarge
 from cortex.sessions.learning.model import UnusableReply
 

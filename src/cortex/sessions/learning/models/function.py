@@ -8,7 +8,7 @@ from contextlib import suppress
 from anyio import to_thread
 
 from cortex.base import outgoing
-from cortex.base.providers.causes import REFUSALS, Cause, ProviderLabel, identify_cause
+from cortex.base.providers.retries import REFUSALS, Cause, ProviderLabel, identify_cause
 from cortex.errors import Invalid, Unavailable
 from cortex.sessions.learning.models.failures import require_text
 

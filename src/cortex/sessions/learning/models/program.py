@@ -15,7 +15,7 @@ from typing import IO, NamedTuple
 import msgspec
 
 from cortex.base import outgoing
-from cortex.base.providers.causes import Cause, ProviderError, ProviderLabel
+from cortex.base.providers.retries import Cause, ProviderError, ProviderLabel
 from cortex.base.system.child_main import write_frame
 from cortex.base.system.child_process import kill_process_group, start_process
 from cortex.base.system.git_program import list_program_folders, read_neutral_environment

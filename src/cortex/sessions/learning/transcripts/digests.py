@@ -13,7 +13,7 @@ from cortex.sessions.activity.keeping import is_recording
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.learning.model import Digests, SessionDigest, UserTurn
 from cortex.sessions.learning.transcripts.finding import TranscriptFile, TranscriptSearch, describe_failure
-from cortex.sessions.learning.transcripts.paste_records import read_paste_history
+from cortex.sessions.learning.transcripts.pastes import read_paste_history
 from cortex.sessions.learning.transcripts.screening import screen_again
 from cortex.sessions.learning.transcripts.user_turns import TurnDigester, read_session, reduce_step
 from cortex.sessions.opening import OpenedSession

@@ -5,11 +5,15 @@ typed text, so only the model can tell them apart.
 """
 
 import re
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator
 from itertools import groupby
+from pathlib import Path
 from typing import Literal, NamedTuple
 
 from cortex.base.sentences import find_sentence_spans
+from cortex.documents.formats.json_fields import get_text
+from cortex.sessions.transcripts.lines import read_lines
 from cortex.sessions.transcripts.rules import hints_at_rule, is_relayed
 
 # Stands for a paste that the client recorded.
@@ -69,6 +73,11 @@ _QUOTED_LINE = re.compile(r'>(?! \S+@)|".*"$')
 _COMMAND = re.compile(r"\A\s*[/$][\w:-]+(?:\s+|\Z)")
 # Two characters of a script without spaces count as one word.
 _PLAIN_WORD = re.compile(r"[\u0e00-\u0eff\u3040-\u9fff]{1,2}|(?<!\S)[^\W\d_]+(?![^\s,.:!?])")
+
+_INLINE_PASTE_CHARS = 800
+_PLACEHOLDER = re.compile(r"\[(?:Pasted|\.\.\.Truncated) text #\d+[^\]]{0,40}\]")
+# The closing tag repeats a random id, so a paste cannot close its own element.
+_ELEMENT = re.compile(r"<(pasted_content(?: [^<>]{0,200})?)>.*?(?:</\1>|\Z)", re.DOTALL)
 
 
 class PromptPart(NamedTuple):
@@ -168,3 +177,34 @@ def _split_prose(text: str, own_chars: int = _TYPED_CHARS) -> Iterator[PromptPar
 def _is_statement(quoted: str) -> bool:
     words = len(_PLAIN_WORD.findall(quoted))
     return words >= _STATEMENT_WORDS or (words > 2 and (hints_at_rule(quoted) or not quoted.isascii()))
+
+
+# Claude Code's own records of what was pasted. Codex and Gemini CLI keep none.
+
+
+def read_paste_history(path: Path, sessions: Container[str]) -> dict[str, list[tuple[int, str]]]:
+    """Return each session's prompts that were displayed with a placeholder, with their Unix time in milliseconds."""
+    history = defaultdict(list)
+    if path.is_file():
+        for line in read_lines(path):
+            if get_text(line, "sessionId") in sessions:
+                display = get_text(line, "display")
+                if _PLACEHOLDER.search(display) and isinstance(line.get("timestamp"), int):
+                    history[line["sessionId"]].append((line["timestamp"], display))
+    return history
+
+
+def mark_paste_elements(prompt: str) -> str:
+    """Replace the elements in which newer versions wrap a paste."""
+    return _ELEMENT.sub(RECORDED_PASTE, prompt.replace(RECORDED_PASTE, " "))
+
+
+def mark_displayed_pastes(prompt: str, displays: Iterable[str]) -> str:
+    """Replace the pastes of a prompt, if it is the expanded form of one of the displayed prompts."""
+    for display in displays:
+        typed = [part.strip() for part in _PLACEHOLDER.split(display)]
+        # Only a long paste or one with several lines gets a placeholder.
+        is_longer = prompt.count("\n") > display.count("\n") or len(prompt) > _INLINE_PASTE_CHARS
+        if is_longer and prompt.startswith(typed[0]) and prompt.endswith(typed[-1]):
+            return RECORDED_PASTE.join(part for part in typed if part in prompt)
+    return prompt

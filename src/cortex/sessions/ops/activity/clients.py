@@ -4,8 +4,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 
 from cortex.base import times
-from cortex.sessions.activity.enabled_plugins import list_enabled_plugins
-from cortex.sessions.activity.installed import list_installed
+from cortex.sessions.activity.installed import list_enabled_plugins, list_installed
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.ops.activity.model import ClientActivity
 from cortex.settings import Settings

@@ -14,7 +14,7 @@ from cortex.memory.ops.sources import open_sources
 from cortex.ops.context import Context
 from cortex.sessions.activity.events import name_hook_session
 from cortex.sessions.kept import conversations, turns
-from cortex.sessions.kept.opened import ShownTurn
+from cortex.sessions.kept.conversations import ShownTurn
 from cortex.sessions.ops.activity.model import AgentSession
 
 PAGE_TURNS = 50

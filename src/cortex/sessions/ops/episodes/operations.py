@@ -12,10 +12,12 @@ from cortex.base import limits
 from cortex.base.anchors import is_within
 from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
-from cortex.errors import Forbidden, Invalid, NotFound
+from cortex.errors import Conflict, Forbidden, Invalid, NotFound, Sensitive, TooLarge
+from cortex.memory.anchors import stored
 from cortex.memory.facts import lookup
 from cortex.memory.gate.filters import Filters
-from cortex.memory.gate.labels import list_doubts
+from cortex.memory.gate.labels import has_state, list_doubts
+from cortex.memory.gate.reader import EVIDENCE_READER
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView, compute_effective_now
 from cortex.memory.model import Fact
@@ -26,13 +28,32 @@ from cortex.ops import fields, refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Output, Private, Remote, Serving, Steps, Tool, operation
 from cortex.sessions.episodes import changes, model, queries
-from cortex.sessions.episodes.evidence import list_stems
-from cortex.sessions.episodes.model import Episode, EpisodeData, OutcomeBasis, PatternData, WorkPattern
-from cortex.sessions.episodes.patterns import rank_pattern, recount_pattern
+from cortex.sessions.episodes.evidence import list_stems, select_evidence
+from cortex.sessions.episodes.model import (
+    EPISODE,
+    PATTERN,
+    Episode,
+    EpisodeData,
+    OutcomeBasis,
+    PatternData,
+    WorkPattern,
+    read_episode,
+    read_pattern,
+)
+from cortex.sessions.episodes.patterns import (
+    EpisodeGroup,
+    group_episodes,
+    rank_pattern,
+    recount_pattern,
+    summarize_group,
+)
 from cortex.sessions.kept.kept_sessions import read_title
 from cortex.sessions.ops.episodes import messages
-from cortex.sessions.ops.episodes.drawing import read_evidence, update_patterns
 from cortex.trust.admission.policy import is_reviewed
+
+# Grouping time is quadratic in the number of episodes that are not yet in a pattern.
+GROUPED_EPISODES_MAX = 500
+DRAWING_ATTEMPTS_MAX = 4
 
 
 @operation(
@@ -83,7 +104,7 @@ async def store_episode(ctx: Context, request: messages.RecordEpisode, basis: Ou
     new.check()
     notes = await write_guard.note_first_shares(ctx, [project])
     fact = cast("Fact", await write.store.run(ctx, new))
-    await update_patterns(ctx, project)
+    await _update_patterns(ctx, project)
     supported = [pattern for pattern in await _read_patterns(ctx, (project,)) if fact.id in pattern.evidence]
     return messages.RecordedEpisode(**structs.asdict(model.read_episode(fact)), evidence_for=supported, notes=notes)
 
@@ -171,7 +192,7 @@ async def draw_patterns(ctx: Context, request: messages.DrawPatterns) -> message
     project = fields.project_name(ctx, request.project)
     if not ctx.caller.is_person and await ctx.database.read(lambda tx: is_reviewed(tx, project)):
         raise Forbidden(f"cannot derive patterns: the project {project} is reviewed", "ask a maintainer")
-    await update_patterns(ctx, project)
+    await _update_patterns(ctx, project)
     return messages.PatternList(patterns=(await _read_patterns(ctx, (project,)))[: limits.PAGE_DEFAULT])
 
 
@@ -218,7 +239,7 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
         filters = filters.change_reader(withheld=filters.reader.withheld - {"source withheld"})  # it is recounted below
         facts = list(queries.read_facts(tx, model.PATTERN, filters.adapt_to(tx), TimeView(now)))
         for project in dict.fromkeys(fact.project for fact in facts):
-            counted, local_ids = read_evidence(tx, project, now)
+            counted, local_ids = _read_evidence(tx, project, now)
             by_id = {episode.id: episode for episode in counted}
             for fact in (one for one in facts if one.project == project):
                 data = model.read_pattern(fact)
@@ -235,3 +256,75 @@ async def _read_patterns(ctx: Context, projects: tuple[str, ...] | None) -> list
 def _has_words(item: Episode | PatternData, query: str | None, title: str = "") -> bool:
     text = " ".join([title, item.task, *item.lessons, *item.units])
     return query is None or not list_stems(query).isdisjoint(list_stems(text))
+
+
+async def _update_patterns(ctx: Context, project: str) -> None:
+    """Store the new patterns, and revise those whose evidence changed. A reviewed project needs a maintainer."""
+    if not ctx.caller.is_person and await ctx.database.read(lambda tx: is_reviewed(tx, project)):
+        return
+    for _ in range(DRAWING_ATTEMPTS_MAX):
+        try:
+            for change in await ctx.database.read(lambda tx: _plan_changes(tx, project, ctx.now())):
+                # A secret that was allowed in an episode is not copied into a pattern.
+                with suppress(Sensitive, TooLarge):
+                    await (write.store if isinstance(change, write.StoreFact) else write.revise).run(ctx, change)
+        except Conflict, NotFound:  # Another process changed a pattern concurrently.
+            continue
+        return
+
+
+def _read_evidence(tx: Tx, project: str, now: str) -> tuple[list[Episode], dict[str, str]]:
+    """Read the episodes that count as evidence, oldest first. Also map the old ids of imported ones to local ids."""
+    filters = Filters(reader=EVIDENCE_READER, projects=(project,)).adapt_to(tx)
+    facts = list(queries.read_facts(tx, EPISODE, filters, TimeView(compute_effective_now(tx, now))))
+    return select_evidence(map(read_episode, facts)), queries.map_imported_ids(facts)
+
+
+def _plan_changes(tx: Tx, project: str, now: str) -> list[write.StoreFact | write.ReviseFact]:
+    counted, local_ids = _read_evidence(tx, project, now)
+    patterns = [fact for fact in queries.read_all_patterns(tx, project) if not has_state(fact, "proposed")]
+    # Two processes may derive the same pattern at once. Both use the same fact key, so keep only the later fact.
+    drawn = {fact.id: fact for fact in {one.key or one.id: one for one in patterns}.values()}
+    evidence = {fact.id: [local_ids.get(one, one) for one in read_pattern(fact).evidence] for fact in drawn.values()}
+    cited = {one for ids in evidence.values() for one in ids}
+    episodes = [one for one in counted if one.id in cited]
+    episodes += [one for one in counted if one.id not in cited][-GROUPED_EPISODES_MAX:]
+    changes = (
+        _plan_revision(drawn[group.pattern_id], group) if group.pattern_id else _plan_store(project, group)
+        for group in group_episodes(episodes, evidence)
+    )
+    return [change for change in changes if change is not None]
+
+
+def _plan_store(project: str, group: EpisodeGroup) -> write.StoreFact | None:
+    if not group.is_pattern:
+        return None
+    data = summarize_group(group)
+    return write.StoreFact(
+        content=data.format_content(),
+        type=PATTERN,
+        key=f"pattern {shorten_id(data.evidence[0])}",
+        meta={PATTERN: msgspec.to_builtins(data)},
+        confidence="inferred",
+        project=project,
+        at=[],
+        compare=False,
+    )
+
+
+def _plan_revision(fact: Fact, group: EpisodeGroup) -> write.ReviseFact | None:
+    """Plan the revision of a pattern. A retracted pattern stays retracted, and a manually edited text is preserved."""
+    before = read_pattern(fact)
+    if fact.retired_at is not None or fact.verdict == "disputed":  # a revision would discard the votes against it
+        return None
+    is_rewritten = fact.content != before.format_content()
+    data = recount_pattern(fact, group.episodes) if is_rewritten or not group.episodes else summarize_group(group)
+    if data == before:
+        return None
+    return write.ReviseFact(
+        id=fact.id,
+        content=None if is_rewritten else data.format_content(),
+        meta={**(fact.meta or {}), PATTERN: msgspec.to_builtins(data)},
+        at=None if stored.read_records(fact.meta) else [],
+        if_revision=fact.revision,
+    )

@@ -378,7 +378,7 @@ def _name_provider(message: Line) -> str:
 
 
 def _read_subagent_changes(path: Path) -> WrittenFiles:
-    from cortex.sessions.transcripts.tool_calls import list_written_files  # most hooks read no subagent
+    from cortex.sessions.transcripts.model import list_written_files  # most hooks read no subagent
 
     written: dict[str, list[str]] = {}
     time = ""

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from msgspec import structs
 
+from cortex.base.ids import compute_sha256
 from cortex.base.sensitive.lazy_pattern import compile_lazily
-from cortex.base.short_hashes import compute_sha256
 from cortex.documents.formats.json_fields import Line, get_object, get_text, join_text, list_objects, list_texts
 from cortex.sessions.transcripts.clients.adapter import (
     Adapter,

@@ -1,10 +1,16 @@
 """Compares digests and hashes with peers, to find differing facts and the entry at which a log forked."""
 
+import asyncio
 from functools import partial
-from typing import Any
+from typing import Any, Literal
 
+from msgspec import structs
+
+from cortex.base.result import Result
 from cortex.errors import Conflict, CortexError, Unavailable
+from cortex.ledger import verified_state
 from cortex.ops.context import Context
+from cortex.ops.operation import Access, Cli, Request, Serving, Steps, operation
 from cortex.sync.exchange import heads
 from cortex.sync.exchange.messages import BUCKETS, PROBED_HASHES_MAX, Probe, ProbeAnswer, SyncMessage
 from cortex.sync.replication.digests import answer_probe
@@ -124,3 +130,117 @@ async def find_forks_to_give_up(ctx: Context) -> dict[str, int]:
             f"run `cortex cluster rejoin` on {others}",
         )
     return lost
+
+
+class PeerCheck(Result, frozen=True, kw_only=True):
+    """The comparison with one peer.
+
+    `buckets` counts the groups of facts whose digests differ, and `facts` lists the first differing ids. The state
+    `different` means that the same ledger entries produced different facts. `syncing` means that the entries kept
+    changing during the check.
+    """
+
+    node: str
+    state: Literal["equal", "different", "forked", "syncing", "unreachable"]
+    buckets: int = 0
+    facts: list[str] = []
+    forks: list[str] = []
+    error: str | None = None
+
+
+class ClusterCheck(Result, frozen=True, kw_only=True):
+    """The result of the comparison. `ok` is true if every peer has the same facts."""
+
+    ok: bool
+    peers: list[PeerCheck]
+
+    @property
+    def exit_code(self) -> int:
+        """0 if all peers match, 1 if a peer differs, 3 if a peer could not be compared."""
+        if any(peer.state in {"different", "forked"} for peer in self.peers):
+            return 1
+        return 0 if self.ok else 3
+
+
+class CheckCluster(Request[ClusterCheck], frozen=True, kw_only=True):
+    """Compare the facts with those of the peers."""
+
+
+@operation(
+    "cluster.check",
+    effect="read",
+    runs_on="server",
+    method="check_cluster",
+    cli=(Cli("cluster check"),),
+    http=("GET /v1/cluster/check",),
+    serving=Serving(slow=True),
+    steps=Steps(following="none"),
+)
+async def check_cluster(ctx: Context, request: CheckCluster) -> ClusterCheck:
+    """Sync, then compare all facts with the other members or the hub."""
+    peers = [PeerCheck(node=name, **result) for name, result in sorted((await compare_facts(ctx)).items())]
+    return ClusterCheck(ok=all(peer.state == "equal" for peer in peers), peers=peers)
+
+
+# The operation that repairs a fork. Forks arise when a database is copied with its key and both copies get writes.
+
+
+class RejoinedLog(Result, frozen=True, kw_only=True):
+    """A forked log, the number of entries that both histories share, and the number that were stored again."""
+
+    origin: str
+    common: int
+    stored_again: int
+
+
+class Rejoined(Result, frozen=True, kw_only=True):
+    """The forks that were repaired, if any."""
+
+    logs: list[RejoinedLog]
+    notes: list[str] = []
+
+
+class RejoinCluster(Request[Rejoined], frozen=True, kw_only=True):
+    """Adopt the peers' history of forked logs."""
+
+
+@operation(
+    "cluster.rejoin",
+    effect="write",
+    runs_on="server_machine",
+    order="local",
+    file="needed",
+    method="rejoin_cluster",
+    cli=(Cli("cluster rejoin"),),
+    http=("POST /v1/cluster/rejoin",),
+    access=Access(scope="admin", allows_tokens=False),
+    serving=Serving(slow=True),
+)
+async def rejoin_cluster(ctx: Context, request: RejoinCluster) -> Rejoined:
+    """Repair a forked ledger (SPLIT_VIEW).
+
+    Adopts the peers' history, then stores again the changes that only this database has.
+    """
+    from cortex.sync.replication.rejoin import rejoin_log  # imported late: only clusters need it
+
+    logs = []
+    notes = []
+    for origin, common in (await find_forks_to_give_up(ctx)).items():
+        forget = partial(verified_state.update, ctx.settings.home, ctx.database.path, partial(_drop_log, origin))
+        # Clear the verified state twice: before the write in case of a crash, and after it in case a verification ran
+        # meanwhile.
+        await asyncio.to_thread(forget)
+        count = await ctx.database.write(
+            partial(rejoin_log, origin=origin, common=common, key=ctx.node_key, at=ctx.now(), actor=ctx.caller.actor)
+        )
+        if problem := await asyncio.to_thread(forget):
+            notes.append(f"{problem}: run `cortex ledger accept`")
+        logs.append(RejoinedLog(origin=origin, common=common, stored_again=count))
+    for name, outcome in (await ctx.sync.sync_now(ctx.progress)).items():
+        if isinstance(outcome, CortexError):
+            notes.append(f"not yet in sync with {name}: {outcome.message}")
+    return Rejoined(logs=logs, notes=notes)
+
+
+def _drop_log(origin: str, state: verified_state.VerifiedState) -> verified_state.VerifiedState:
+    return structs.replace(state, logs=[log for log in state.logs if log.origin != origin])

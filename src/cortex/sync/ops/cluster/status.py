@@ -8,8 +8,7 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Cli, Request, Steps, Terminal, operation
 from cortex.sync.exchange import heads
 from cortex.sync.ops.cluster.membership import load_commands
-from cortex.sync.state.cluster import ClusterNode, ClusterNodes, ClusterStatus
-from cortex.sync.state.removed_member import MemberRemoved, is_removed
+from cortex.sync.state.cluster import ClusterNode, ClusterNodes, ClusterStatus, MemberRemoved, is_removed
 from cortex.trust.votes import log as votes_log
 
 

@@ -2,6 +2,7 @@
 
 import time
 from contextlib import suppress
+from typing import ClassVar
 
 from msgspec import structs
 
@@ -10,17 +11,31 @@ from cortex.base.protocol import PROTOCOL, make_mismatch_error
 from cortex.base.system import machine
 from cortex.db.connect import Tx, query_value
 from cortex.errors import CortexError
-from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal
+from cortex.ledger.chain import LogAppender
+from cortex.ledger.encoding import REVISION_KINDS
+from cortex.ledger.mark_entries import ADMITTED
+from cortex.memory.facts import marks
+from cortex.memory.gate.audience import IS_PROPOSAL
+from cortex.memory.state_records import DEVICES, DeviceRecord, Refusal, SkippableEntry
 from cortex.ops.context import Context
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
 from cortex.sync.exchange import heads
 from cortex.sync.exchange.messages import SyncMessage
-from cortex.sync.ops.hub import admission_marks, key_rules, round_log, skipping
+from cortex.sync.ops.hub import key_rules, round_log, skipping
 from cortex.sync.ops.hub.exchange import ExchangeSide, decode_message, encode_message
+from cortex.sync.ops.hub.skipping import ACTOR, BATCH_FACTS
 from cortex.sync.replication import digests
 from cortex.sync.state import devices
+from cortex.trust.ops.admission.project_policy import write_policy_mark
 
 # A sync that changes nothing is recorded at most once per this interval.
 IDLE_WRITE_SECONDS = 300
+
+_BY_MAINTAINER = 1
+_PROJECT = (
+    f"SELECT p.name FROM revision AS r JOIN project AS p ON p.id = r.project_id WHERE r.rev = ? AND NOT {IS_PROPOSAL}"
+)
 
 
 async def answer_encoded(ctx: Context, body: bytes, *, member: bool) -> bytes:
@@ -57,7 +72,7 @@ async def answer_message(ctx: Context, message: SyncMessage, *, member: bool) ->
     side.count_sent(reply.logs)
     if not member:
         await skipping.undo_skipped(ctx, key_name)
-        await admission_marks.mark_admitted(ctx, key_name)
+        await _mark_admitted(ctx, key_name)
         invalid = {origin: Refusal(cause) for origin, cause in side.refused.items()}
         await _record_sync(ctx, key_name, message, reply, invalid | refusals)
     if (loop := ctx.sync.current_loop()) is not None and not member and side.result.received:
@@ -102,3 +117,34 @@ async def _record_sync(
     if await ctx.database.read(find_update) is not None:
         with suppress(CortexError):
             await ctx.database.write(write)
+
+
+async def _mark_admitted(ctx: Context, device: str) -> None:
+    """Write the marks for the admitted entries that have arrived."""
+    while await ctx.database.read(lambda tx: _find_arrived(tx, device)):
+        await ctx.journal.commit(AdmissionsMarked(actor=ACTOR, at=ctx.now(), device=device))
+
+
+class AdmissionsMarked(Command[None], frozen=True, kw_only=True, tag="admissions_marked"):
+    """The command that marks one batch of entries, each under the name of the maintainer who admitted it."""
+
+    order: ClassVar[Order] = "gossip"
+
+    device: str
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        batch = dict(_find_arrived(tx, self.device)[:BATCH_FACTS])
+        for entry, admitter in batch.items():
+            log.split_batch(admitter)
+            if entry.kind == "rename":
+                write_policy_mark(tx, log, entry.target)
+            elif entry.kind in REVISION_KINDS and (project := query_value(tx, _PROJECT, (entry.target,))):
+                marks.write_mark(tx, log, ADMITTED, entry.subject, str(project), _BY_MAINTAINER)
+        record = devices.read_record(tx, self.device)
+        unmarked = [(entry, admitter) for entry, admitter in record.unmarked if entry not in batch]
+        DEVICES.write(tx, self.device, structs.replace(record, unmarked=unmarked))
+
+
+def _find_arrived(tx: Tx, device: str) -> list[tuple[SkippableEntry, str]]:
+    unmarked = devices.read_record(tx, device).unmarked
+    return [(entry, admitter) for entry, admitter in unmarked if devices.has_arrived(tx, entry)]

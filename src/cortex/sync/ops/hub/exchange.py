@@ -1,26 +1,39 @@
 """One side of a sync exchange: it receives the peer's message and composes the next. Both sides run this code."""
 
 import asyncio
+import logging
 import time
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from typing import ClassVar
 
 import msgspec
+from msgspec import Struct
 
 from cortex.base import limits, metrics
 from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import stat_or_none
-from cortex.db.connect import Tx
-from cortex.errors import Invalid, Unavailable
+from cortex.db.connect import Tx, query_value
+from cortex.errors import CortexError, Invalid, TooLarge, Unavailable
+from cortex.ledger.chain import LogAppender
+from cortex.memory.changes import merge_projects
 from cortex.memory.erasure.erasure import list_unscrubbed
+from cortex.memory.facts.lookup import PROJECT_OF_FACT
 from cortex.memory.ops.erasure import received
+from cortex.memory.ops.private import undone_shares
+from cortex.memory.projects import project_aliases, projects
+from cortex.memory.state_records import UNCHECKED_QUOTES
 from cortex.ops.context import Context
+from cortex.ops.journal import Command
+from cortex.ops.operation import Order
+from cortex.settings import Settings
 from cortex.sync.exchange import heads, messages
 from cortex.sync.exchange.foreign_log import CheckedRange
 from cortex.sync.exchange.heads import Comparison
 from cortex.sync.exchange.messages import LogRange, SyncMessage
-from cortex.sync.ops.hub import compression, follow_ups, late_writes, private_changes
-from cortex.sync.replication import erasures, intake, outgoing, reasons, validation
+from cortex.sync.ops.hub import compression, follow_ups
+from cortex.sync.replication import intake, outgoing, reasons, validation
 from cortex.sync.sync_handle import RoundResult
 
 SCRUB_ATTEMPTS_MAX = 3
@@ -33,6 +46,17 @@ _CAUSE_CHARS_MAX = 256
 INLINE_BYTES = 16 << 10
 
 _DECODER = msgspec.json.Decoder(SyncMessage)
+
+logger = logging.getLogger("cortex.sync")
+
+_OLDEST_FACT = "SELECT fact_id FROM revision WHERE project_id = ? ORDER BY recorded_at LIMIT 1"
+_HAS_FACT_FROM = "SELECT 1 FROM revision AS r JOIN ledger_log AS l ON l.id = r.log WHERE project_id = ? AND origin = ?"
+_LAST_RENAME_TO = (
+    "SELECT project FROM transactions INDEXED BY transactions_rename WHERE kind = 'rename'"
+    " AND ? IN (subject, project) ORDER BY ts DESC LIMIT 1"
+)
+
+_log = logging.getLogger(__name__)
 
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
@@ -101,16 +125,14 @@ class ExchangeSide:
 
         def inspect(tx: Tx) -> tuple[Comparison, list[str], bool]:
             lag = heads.compare_heads(tx, message.have, self.skipped)
-            return lag, list_unscrubbed(tx), not lag.to_receive and erasures.has_orphans(tx)
+            return lag, list_unscrubbed(tx), not lag.to_receive and intake.has_orphans(tx)
 
         lag, leftovers, has_orphans = await database.read(inspect)
         await self._record_forks([*forks, *message.forks, *lag.forks], lag.healed)
         if has_orphans:
             at = self._ctx.now()
             self.adopted += await database.write(
-                lambda tx: erasures.adopt_orphans(
-                    tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key
-                )
+                lambda tx: intake.adopt_orphans(tx, self._ctx.node_key, at=at, actor=self.actor, api_key=self._api_key)
             )
             lag = (await database.read(inspect))[0]
         await _scrub_leftovers(self._ctx, leftovers)
@@ -153,10 +175,10 @@ class ExchangeSide:
         erased = 0
         if not ranges:
             if await self._complete_follow_ups():
-                await ctx.database.write(partial(private_changes.record_erasure, ctx=ctx))
+                await ctx.database.write(partial(_record_erasure, ctx=ctx))
                 ctx.semantic_index.on_commit()
                 await _scrub_received(ctx)
-                await private_changes.attempt_changes(ctx)
+                await _attempt_changes(ctx)
             return forks
         # Erasures free space, so they are accepted even when the disk is nearly full.
         if ctx.resource_guard is not None and any(one.texts for one in ranges):
@@ -168,7 +190,7 @@ class ExchangeSide:
         if self._follows_up:
             for part in valid:
                 await follow_ups.record_unlinked(ctx, self._peer, part)
-        watched = await ctx.database.read(partial(late_writes.watch_names, settings=ctx.settings, ranges=valid))
+        watched = await ctx.database.read(partial(_watch_names, settings=ctx.settings, ranges=valid))
         while rest:
             taken = await ctx.database.write(partial(self._take_slice, ranges=rest, at=ctx.now()))
             rest = taken.rest
@@ -182,12 +204,12 @@ class ExchangeSide:
             self.result.received += taken.entries
             metrics.SYNC_ENTRIES.labels("received").inc(taken.entries)
             progress(self.result.received, 0, "receiving")
-        await late_writes.repeat_renames(ctx, watched)
+        await _repeat_renames(ctx, watched)
         erased += await (self._complete_follow_ups() if self._follows_up else received.complete_removals(ctx, versions))
         ctx.semantic_index.on_commit()
         if erased:
             await _scrub_received(ctx)
-        await private_changes.attempt_changes(ctx)
+        await _attempt_changes(ctx)
         return forks
 
     def _take_slice(self, tx: Tx, ranges: list[CheckedRange], at: str) -> intake.SliceResult:
@@ -195,7 +217,7 @@ class ExchangeSide:
         if self._follows_up:
             follow_ups.record_slice(tx, self._ctx, self._peer, taken)
         if taken.erased:
-            private_changes.record_erasure(tx, self._ctx)
+            _record_erasure(tx, self._ctx)
         return taken
 
     async def _complete_follow_ups(self) -> int:
@@ -251,3 +273,101 @@ def _expire_team_sources(ctx: Context) -> None:
         for source in sources.list_sources(ctx.settings):
             if source.kind == "team" or source.repository:
                 sources.expire_source(ctx.settings, source)
+
+
+# Moves the facts that a machine stored under a project's old name before it heard of the rename. They would recreate
+# the old project, which ends the alias and splits the team. The merge rule moves only facts that are older than a
+# rename, and all nodes must agree on that rule. The hub therefore repeats the rename.
+
+
+class WatchedName(Struct, frozen=True):
+    """A name in arriving entries, the oldest fact of the project that it means, and the log that renames it."""
+
+    name: str
+    fact_id: str
+    renamed_by: str | None = None
+
+
+class RenameRepeated(Command[None], frozen=True, kw_only=True, tag="rename_repeated"):
+    """The command that merges late writes into their renamed project."""
+
+    order: ClassVar[Order] = "gossip"
+
+    watched: WatchedName
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        name = self.watched.name
+        project_id = projects.find_number(tx, name)
+        present = query_value(tx, PROJECT_OF_FACT, (self.watched.fact_id,))
+        if project_id is None or present in (None, name):
+            return
+        # The name is reused on purpose if a project was renamed to it, or if the machine that renamed it stores there.
+        is_taken = query_value(tx, _LAST_RENAME_TO, (name,)) == name
+        if is_taken or query_value(tx, _HAS_FACT_FROM, (project_id, self.watched.renamed_by)):
+            return
+        merge_projects.join(tx, name, str(present))
+        projects.rename(tx, log, name, str(present))
+
+
+def _watch_names(tx: Tx, settings: Settings, ranges: Sequence[LogRange]) -> list[WatchedName]:
+    """List the aliases that these entries use, and the projects that they rename. Call it before they are stored."""
+    if settings.has_hub_file:  # a device's API key may not allow a rename
+        return []
+    aliases = project_aliases.read_aliases(tx, settings, has_key=True)
+    names: dict[str, str | None] = {}
+    for part in ranges:
+        for leaf in part.leaves:
+            if leaf.kind == "rename":
+                names[str(leaf.subject)] = part.origin
+            elif leaf.project in aliases:
+                names.setdefault(leaf.project, None)
+    watched = []
+    for name, origin in names.items():
+        if fact_id := query_value(tx, _OLDEST_FACT, (projects.find_number(tx, aliases.get(name, name)),)):
+            watched.append(WatchedName(name, str(fact_id), origin))
+    return watched
+
+
+async def _repeat_renames(ctx: Context, names: Sequence[WatchedName]) -> None:
+    for watched in names:
+        try:
+            await ctx.journal.commit(RenameRepeated(actor=ctx.caller.actor, at=ctx.now(), watched=watched))
+        except TooLarge as error:
+            logger.warning("facts stay under a project's former name: %s", error.message)
+
+
+def _record_erasure(tx: Tx, ctx: Context) -> None:
+    """Record that a private episode may quote a fact that has just been erased."""
+    if ctx.private.exists() or ctx.private.find_loss():
+        UNCHECKED_QUOTES.write(tx, ctx.now())
+
+
+async def complete_changes(ctx: Context) -> None:
+    """Update the private database, or raise. The changes stay pending until they succeed."""
+    try:
+        await _remove_quotes(ctx)
+        await undone_shares.complete_shares(ctx)
+    except CortexError as error:
+        error.message = f"synced, but the private database may still hold forgotten or shared text: {error.message}"
+        raise
+
+
+async def _attempt_changes(ctx: Context) -> None:
+    """Update the private database during an exchange, which a lost or damaged one must not stop."""
+    try:
+        await complete_changes(ctx)
+    except CortexError as error:
+        _log.warning("%s", error.message)
+
+
+async def _remove_quotes(ctx: Context) -> None:
+    recorded_at = await ctx.database.read(UNCHECKED_QUOTES.read)
+    if recorded_at is None:
+        return
+
+    def clear(tx: Tx) -> None:
+        if UNCHECKED_QUOTES.read(tx) == recorded_at:  # or another erasure has arrived
+            UNCHECKED_QUOTES.clear(tx)
+
+    await received.settle_synced(ctx)
+    await ctx.database.write(clear)

@@ -28,12 +28,18 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Operation, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.settings.connections import refuse_replication
 from cortex.sync.exchange import heads
-from cortex.sync.ops.hub import admit, hub_file, leaving, private_changes, repair_clock, verdicts
-from cortex.sync.ops.hub.hub_file import HubAddress
-from cortex.sync.ops.hub.hub_status import HUB, HubStatus, describe_lag, describe_problems, read_device_status
+from cortex.sync.ops.hub import admit, exchange, hub_status, leaving, repair_clock, verdicts
+from cortex.sync.ops.hub.hub_status import (
+    HUB,
+    HubAddress,
+    HubStatus,
+    describe_lag,
+    describe_problems,
+    read_device_status,
+)
 from cortex.sync.state import device_policy, devices, hub_state
 from cortex.sync.subscriptions.copies import list_copies
-from cortex.trust.access.api_key_expiry import expires_soon
+from cortex.trust.access.api_key_records import expires_soon
 from cortex.trust.admission import policy
 from cortex.trust.votes import log as votes_log
 
@@ -100,7 +106,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
     address = HubAddress(url=request.url.rstrip("/"), key=_choose_key(ctx, request), ca=ca)
     answer = await asyncio.to_thread(_fetch_hub_info, address)
     info = answer if isinstance(answer, HubInfo) else None
-    if info is not None and info.route[:1] == [hub_file.identify_database(ctx.settings)]:
+    if info is not None and info.route[:1] == [hub_status.identify_database(ctx.settings)]:
         raise Invalid(
             f"a database cannot be its own hub: {address.url} serves this database", "use the URL of another server"
         )
@@ -135,7 +141,7 @@ async def _connect(ctx: Context, request: SetHub, *, makes_private: bool) -> Hub
             device_policy.save_hub_info(tx, omit_own_policy(ctx, known))
 
     await ctx.database.write(save_info)
-    await asyncio.to_thread(hub_file.write_address, ctx.settings, address)
+    await asyncio.to_thread(hub_status.write_address, ctx.settings, address)
     await asyncio.to_thread(ctx.sync.refresh)
     notes = user_notes + await ctx.database.read(lambda tx: _list_setup_notes(tx, ctx, address, info))
     error = None if info is not None else str(answer)
@@ -150,7 +156,7 @@ def _has_own_reviewed(tx: Tx) -> bool:
 
 def omit_own_policy(ctx: Context, info: HubInfo) -> HubInfo:
     """Drop the rules from the report of a hub that is also this database's device. They are a copy of its own."""
-    is_mutual = hub_file.identify_database(ctx.settings) in info.route
+    is_mutual = hub_status.identify_database(ctx.settings) in info.route
     return structs.replace(info, policy=[], includes=[]) if is_mutual else info
 
 
@@ -169,7 +175,7 @@ def _read_saved_info(tx: Tx, ctx: Context, address: HubAddress) -> HubInfo | Non
     """Return the saved report of an unreachable hub. If the API key is being replaced, drop the old key's limits."""
     known = HUB_INFO.read(tx)
     with suppress(Unavailable):  # a damaged hub file
-        if (hub_file.read_address(ctx.settings) or address).key == address.key:
+        if (hub_status.read_address(ctx.settings) or address).key == address.key:
             return known
     return None if known is None else structs.replace(known, agent=None, taken=[], expires_at=None)
 
@@ -189,7 +195,7 @@ async def apply_hub_settings(ctx: Context) -> None:
     key = str(settings.hub_key)
     ca = None if settings.hub_ca is None else str(settings.hub_ca)
     with suppress(Unavailable):  # A damaged hub file is rewritten below.
-        if hub_file.read_address(settings) == HubAddress(url=url, key=key, ca=ca and read_ca(ca)):
+        if hub_status.read_address(settings) == HubAddress(url=url, key=key, ca=ca and read_ca(ca)):
             return
     request = SetHub(url=url, key=key, ca=ca)
     request.check()
@@ -251,7 +257,7 @@ def _list_setup_notes(tx: Tx, ctx: Context, address: HubAddress, info: HubInfo |
         notes.append("the API key and the facts are sent unencrypted: use https")
     if info is not None and info.agent is not None:
         notes.append(f"the hub accepts only changes by {info.agent}: set CORTEX_AGENT={info.agent} on this device")
-    if info is not None and hub_file.identify_database(ctx.settings) in info.route:
+    if info is not None and hub_status.identify_database(ctx.settings) in info.route:
         notes.append("that server uses this one as its hub, so votes are counted here")
     elif (log := votes_log.read_state(tx)) is not None and log.votes and (info is None or info.votes_log != log.origin):
         notes.append(f"new votes are counted by the hub; those cast here so far ({log.votes:,}) stay here")
@@ -307,7 +313,7 @@ async def unset_hub(ctx: Context, request: UnsetHub) -> HubStatus:
             f"{format_count(waiting, 'vote')} not yet sent to the hub would be lost",
             "run `cortex hub sync` first, or pass --force",
         )
-    await asyncio.to_thread(hub_file.remove_address, ctx.settings)
+    await asyncio.to_thread(hub_status.remove_address, ctx.settings)
     await asyncio.to_thread(ctx.sync.refresh)
 
     def clear(tx: Tx) -> None:
@@ -358,14 +364,14 @@ async def sync_hub(ctx: Context, request: SyncHub) -> HubSynced:
     Exchanges facts, sends queued votes and fetches verdicts. An interrupted sync resumes the next time.
     """
     await asyncio.to_thread(ctx.sync.refresh)
-    has_hub = await asyncio.to_thread(hub_file.read_address, ctx.settings) is not None
+    has_hub = await asyncio.to_thread(hub_status.read_address, ctx.settings) is not None
     result = (await ctx.sync.sync_now(ctx.progress)).get(HUB) if has_hub else None
     if result is None:
         raise NotFound("no hub is set", "set one with `cortex hub set URL --key KEY`")
     if isinstance(result, CortexError):
         raise result
     try:
-        await private_changes.complete_changes(ctx)
+        await exchange.complete_changes(ctx)
     except CortexError as error:
         problems = describe_problems(result.forked, result.clock_ahead, result.votes_refused)
         error.message = "; ".join([*problems, error.message])
@@ -450,13 +456,13 @@ async def enable_private(ctx: Context, request: enable.EnablePrivate) -> enable.
 
 
 async def _read_hub_heads(ctx: Context) -> dict[str, str] | None:
-    address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
+    address = await asyncio.to_thread(hub_status.read_address, ctx.settings)
     answer = None if address is None else await asyncio.to_thread(_fetch_hub_info, address)
     return answer.have if isinstance(answer, HubInfo) else None
 
 
 async def _compare_with_hub(ctx: Context) -> HubStatus:
-    address = await asyncio.to_thread(hub_file.read_address, ctx.settings)
+    address = await asyncio.to_thread(hub_status.read_address, ctx.settings)
     if address is None:
         return await _read_status(ctx)
     try:
@@ -490,7 +496,7 @@ async def read_hub_info(ctx: Context, request: ReadHubInfo) -> HubInfo:
     is_unlimited = ctx.caller.grant.allows("admin") and ctx.caller.grant.agent is None
 
     def read(tx: Tx) -> HubInfo:
-        own = hub_file.identify_database(ctx.settings)
+        own = hub_status.identify_database(ctx.settings)
         log = votes_log.read_state(tx)
         info = HubInfo(
             route=[own],

@@ -18,8 +18,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import read_ordering
 from cortex.ops.operation import Access, Cli, Operation, Request, Serving, operation
 from cortex.sync.ops.subscriptions import publishing, records, refresh
-from cortex.sync.ops.subscriptions.listing import describe_record
-from cortex.sync.ops.subscriptions.records import SubscriptionRecord
+from cortex.sync.ops.subscriptions.records import SubscriptionRecord, describe_record
 from cortex.sync.ops.subscriptions.refresh import CopyChanges, Refresh
 from cortex.sync.ops.subscriptions.state import SubscriptionState
 from cortex.sync.subscriptions import copies

@@ -18,9 +18,12 @@ from msgspec import Struct
 from cortex.base import limits
 from cortex.base.subscribed_projects import PREFIX
 from cortex.base.system import file_lock, files, private_files
+from cortex.db.connect import Tx
 from cortex.errors import Unavailable
 from cortex.settings import Settings
 from cortex.settings.project_detection import check_name
+from cortex.sync.ops.subscriptions.state import SubscriptionState
+from cortex.sync.subscriptions import copies
 from cortex.sync.subscriptions.checking import KnownHistory
 from cortex.sync.subscriptions.feed import compute_digest
 
@@ -28,6 +31,9 @@ SUBSCRIPTIONS_MAX = 100
 RECORD_BYTES_MAX = 4 << 20
 WRONG_PROOF = "wrong_proof"
 _LOCK_POLL_SECONDS = 0.05
+
+_LOST = "this machine has the copy, but not its subscription, as after a restore on a new machine"
+_LOST_HINT = "run `cortex project subscribe` again, or `cortex project unsubscribe`"
 
 
 class TurnTaken(Unavailable):
@@ -123,3 +129,30 @@ async def take_turn(settings: Settings, name: str, *, wait_seconds: float) -> As
             if time.monotonic() >= deadline:
                 raise TurnTaken(f"{name!r} is being refreshed by another process", "try again later", 5_000)
             await asyncio.sleep(_LOCK_POLL_SECONDS)
+
+
+def describe_record(tx: Tx, record: SubscriptionRecord) -> SubscriptionState:
+    return SubscriptionState(
+        name=record.name,
+        url=record.url,
+        project=record.project,
+        key=record.history.key if record.history else None,
+        facts=copies.count_current(tx, record.name),
+        refreshed_at=record.refreshed_at,
+        stopped=record.is_stopped,
+        error=record.error,
+        hint=record.hint,
+    )
+
+
+def list_states(tx: Tx, settings: Settings) -> list[SubscriptionState]:
+    states = {}
+    for path in list_paths(settings):
+        try:
+            if record := read_record(path):
+                states[record.name] = describe_record(tx, record)
+        except Unavailable as error:
+            states[path.name] = SubscriptionState(name=path.name, error=error.message, hint=error.hint)
+    for name in set(copies.list_copies(tx)) - states.keys():
+        states[name] = SubscriptionState(name=name, facts=copies.count_current(tx, name), error=_LOST, hint=_LOST_HINT)
+    return [states[name] for name in sorted(states)]

@@ -1,37 +1,44 @@
 """One refresh of a subscription. It compares the copy with the publisher, so any later one completes it."""
 
 import asyncio
+import ssl
 import threading
 import time
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
+from http import HTTPStatus
 from itertools import batched
 from typing import Any
 
+import msgspec
 from msgspec import structs
 
 from cortex.base import times
 from cortex.base.plurals import format_count
+from cortex.base.protocol import build_project_header
+from cortex.base.quoting import abridge
 from cortex.base.result import Result
 from cortex.base.subscribed_projects import ACTOR
-from cortex.errors import Conflict, Corrupt, CortexError, NotFound, TooLarge, Unavailable
+from cortex.base.system import http_post
+from cortex.errors import Conflict, Corrupt, CortexError, Invalid, NotFound, TooLarge, Unavailable
 from cortex.ledger import chain
+from cortex.memory.background.bounded_call import call_in_daemon_thread
 from cortex.memory.erasure import erasure
 from cortex.memory.ops.erasure import received
 from cortex.memory.ops.erasure.commands import ERASE_BATCH_FACTS
 from cortex.memory.ops.erasure.report import ErasureOutcome
+from cortex.ops.client import responses
 from cortex.ops.context import Context
 from cortex.sync.ops.subscriptions import records
 from cortex.sync.ops.subscriptions.commands import CopyChanged, CopyMarked, commit_as_server
-from cortex.sync.ops.subscriptions.publisher import request_feed
-from cortex.sync.ops.subscriptions.publishing import ReadFeed
+from cortex.sync.ops.subscriptions.publishing import FEED_PATH, ReadFeed
 from cortex.sync.ops.subscriptions.records import WRONG_PROOF, SubscriptionRecord
 from cortex.sync.ops.subscriptions.state import OUTDATED_SECONDS
 from cortex.sync.subscriptions import checking, copies, feed
 from cortex.sync.subscriptions.checking import HistoryBroken, KnownHistory
 from cortex.sync.subscriptions.copies import CopiedFact, CopyContents
-from cortex.sync.subscriptions.feed import Feed, PublishedFact
+from cortex.sync.subscriptions.feed import REPLY_BYTES_MAX, Feed, PublishedFact
 
 # A refresh gives up after this long, and the next one continues.
 REFRESH_SECONDS_MAX = 600
@@ -40,6 +47,13 @@ COPY_BYTES_MAX = 1 << 30
 
 # For each scrub that is running in this process, the event of its end.
 _scrubs: set[threading.Event] = set()
+
+REQUEST_SECONDS = 30
+# The part of a publisher's error message that is kept.
+QUOTED_CHARS_MAX = 200
+
+_PUBLISHER = "the source server"
+_KEY_HINT = "ask the source server for an API key that may read the project, and pass it with --key"
 
 
 class CopyChanges(Result, frozen=True, kw_only=True):
@@ -111,7 +125,7 @@ class Refresh:
             raise Unavailable(f"the refresh is unfinished after {REFRESH_SECONDS_MAX} s", "the next one continues it")
         known = self.record.history
         sizes = {origin: head.size for origin, head in known.checkpoints.items()} if known else {}
-        reply = await request_feed(self.record, ReadFeed(project=self.record.project, logs=sizes, **fields))
+        reply = await _request_feed(self.record, ReadFeed(project=self.record.project, logs=sizes, **fields))
         # Accepting the known key again changes nothing, or a script that passes it would hide every rollback.
         if known is None or reply.key == self._accepted_key != known.key:
             known = KnownHistory(self._accepted_key or reply.key)
@@ -299,3 +313,68 @@ async def scrub_copy(ctx: Context, name: str) -> ErasureOutcome:
 def wait_for_scrubs() -> None:
     for ended in _scrubs.copy():
         ended.wait()
+
+
+# The subscriber's requests to a publisher. They name only the publisher's own project, facts and logs.
+
+
+async def _request_feed(record: SubscriptionRecord, request: ReadFeed) -> Feed:
+    """Send a request. Raises a CortexError for anything but a well-formed reply."""
+    return await call_in_daemon_thread(partial(_send, record, request))
+
+
+def _send(record: SubscriptionRecord, request: ReadFeed) -> Feed:
+    reply = http_post.post(
+        record.url + FEED_PATH,
+        msgspec.json.encode(request),
+        kind=http_post.JSON,
+        max_bytes=REPLY_BYTES_MAX,
+        seconds=REQUEST_SECONDS,
+        headers={"Authorization": f"Bearer {record.key}"} | build_project_header(),
+        trust=None if record.ca is None else ssl.create_default_context(cadata=record.ca),
+    )
+    if isinstance(reply, http_post.HttpFailure):
+        raise _explain_failure(reply, has_ca=record.ca is not None)
+    if reply.status != HTTPStatus.OK:
+        raise _explain_refusal(reply)
+    try:
+        return msgspec.json.decode(reply.body, type=Feed)
+    except responses.JSON_ERRORS as error:
+        raise Unavailable(
+            f"the source server's reply is not valid ({_quote(str(error))})", "check the URL, and any proxy in between"
+        ) from None
+
+
+def _explain_failure(failure: http_post.HttpFailure, *, has_ca: bool) -> CortexError:
+    if failure.kind == "large":
+        return TooLarge(f"the source server's reply is larger than {REPLY_BYTES_MAX >> 20} MiB", "check the URL")
+    if failure.kind == "slow":
+        return Unavailable(
+            f"the source server did not answer within {REQUEST_SECONDS} s", "check the URL and the server"
+        )
+    if "CERTIFICATE_VERIFY_FAILED" in failure.why:
+        hint = "check the URL's host name, and the file passed with --ca" if has_ca else "pass its CA with --ca FILE"
+        return Invalid(f"the source server's certificate is not trusted ({failure.why})", hint)
+    return Unavailable(
+        f"cannot reach the source server ({_quote(failure.why)})",
+        "check the network, the URL, and whether it needs https",
+    )
+
+
+def _explain_refusal(reply: http_post.HttpReply) -> CortexError:
+    """Build an error of our own. Passed on, the publisher's would seem to be about the caller's credential."""
+    problem = responses.decode_problem(reply.body)
+    if problem is None:
+        return responses.make_proxy_error(reply.status, _PUBLISHER)
+    if reply.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        return Invalid(f"the source server refused the API key: {_quote(problem.detail)}", _KEY_HINT)
+    if (error := responses.decode_error(reply.status, reply.body, _PUBLISHER)).reason == "protocol_mismatch":
+        return error
+    if reply.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
+        return Invalid("the source server does not offer subscriptions", "check the URL")
+    return Unavailable(f"the source server reports an error: {_quote(problem.detail)}", "ask its operator")
+
+
+def _quote(text: str) -> str:
+    shown = "".join(char if char.isprintable() else " " for char in text[: 2 * QUOTED_CHARS_MAX])
+    return abridge(shown, QUOTED_CHARS_MAX)

@@ -9,7 +9,7 @@ from cortex.base.ids import shorten_id
 from cortex.db.connect import Tx
 from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
-from cortex.memory.facts import lookup, pins
+from cortex.memory.facts import lookup, marks
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.time_view import compute_effective_now
@@ -20,7 +20,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
 from cortex.ops.permissions import ACTING_GRANT, ACTING_WRITER, EVERYTHING
-from cortex.trust.admission import actors, checker, people, policy, proposals
+from cortex.trust.admission import checker, people, policy, proposals, writers
 from cortex.trust.admission.describing import explain_need_of_maintainer
 from cortex.trust.ops.votes.ballots import CountedVote, CountedVotes
 
@@ -61,7 +61,7 @@ class ProposalAdmitted(Command[Fact], frozen=True, kw_only=True, tag="proposal_a
             fact = structs.replace(fact, valid_from=log.ts)
         # Reusing the salt keeps the author and the votes.
         fact = replacing.record_again(tx, log, fact)
-        pins.pass_pin_by_key(tx, log, fact.id, fact.project)
+        marks.pass_pin_by_key(tx, log, fact.id, fact.project)
         since = max(log.ts, fact.valid_from)
         replacing.end_replaced(tx, log, fact, replaced, since=since, now=log.ts, reach=EVERYWHERE)
         return lookup.get_current(tx, fact.id)
@@ -115,7 +115,7 @@ def _find_admitter(tx: Tx, fact: Fact, now: str) -> str | None:
     digest: Any = tx.execute(_VERIFIED_DIGEST, (fact.id,)).get
     is_verified = digest is not None and not explain_need_of_maintainer(tx, fact, now)
     if is_verified and people.count_people(tx, fact.id, digest, 1, besides=record.by) >= people.PEOPLE_MIN:
-        return actors.BY_VOTES
+        return writers.BY_VOTES
     if checker.find_result(tx, fact, "confirmed") and not checker.explain_obstacle(tx, fact, record, now):
-        return actors.name_admitter("checker", None, policy.find_checker(tx, fact.project))
+        return writers.name_admitter("checker", None, policy.find_checker(tx, fact.project))
     return None

@@ -30,8 +30,8 @@ from cortex.settings.project_detection import USER, check_name
 from cortex.sync.state import device_policy, devices
 from cortex.trust.access.api_key_records import IS_API_KEY, VALID
 from cortex.trust.admission import policy
-from cortex.trust.admission.actors import name_admitter
 from cortex.trust.admission.policy import AdmissionRule, Admit, PolicyChanged
+from cortex.trust.admission.writers import name_admitter
 from cortex.trust.ops.agents.persons import is_person
 
 PUBLISHERS_MAX = 32

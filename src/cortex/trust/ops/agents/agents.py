@@ -16,12 +16,13 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Remote, Request, Steps, Tool, operation
 from cortex.trust.ops.agents import key_creation, key_rotation, registration_notes, trust_level
 from cortex.trust.ops.agents.trust_level import AgentChange, Globs, Level, Name, ShownKey, list_keys
-from cortex.trust.votes import events, policy, standing, verdicts
+from cortex.trust.votes import events, policy, reputation_history, standing, verdicts
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import AgentRegistered
 from cortex.trust.votes.keys import agent_keys
 from cortex.trust.votes.keys.keyring import EventSigner, make_signer, sign
 from cortex.trust.votes.log import Log
+from cortex.trust.votes.reputation_history import Milestone
 
 # The dashboard stops counting an agent's votes above this number, so that its pages do not slow down with the log.
 DASHBOARD_VOTES_MAX = 500
@@ -311,3 +312,40 @@ async def show(ctx: Context, request: ShowAgent) -> AgentView:
 def _find_local_custody(ctx: Context, log: Log, name: str) -> str | None:
     key = ctx.keyring.find_key(log.origin, name)
     return None if key is None else key.custody
+
+
+class AgentHistory(Result, frozen=True, kw_only=True):
+    """An agent's reputation from its registration until now, oldest first."""
+
+    name: str
+    points: list[Milestone]
+
+
+class ReadAgentHistory(Request[AgentHistory], frozen=True, kw_only=True):
+    """Read the history of an agent's reputation."""
+
+    name: Name
+    consistency: Consistency = "local"
+
+
+@operation(
+    "agent.history",
+    effect="read",
+    runs_on="server",
+    method="agent_history",
+    http=("GET /v1/agents/{name}/history",),
+    steps=Steps(following="none"),
+    remote=Remote(on_device="ask_hub"),
+)
+async def history(ctx: Context, request: ReadAgentHistory) -> AgentHistory:
+    """Show an agent's reputation by day: gains, losses, decay and changes of trust."""
+    now = ctx.now()
+
+    def run(tx: Tx) -> AgentHistory:
+        name = verdicts.require_agent(tx, request.name).name
+        log = logs.get_log(tx)
+        return AgentHistory(
+            name=name, points=[] if log is None else reputation_history.build_reputation_history(tx, log, name, now)
+        )
+
+    return await ctx.database.read(run)

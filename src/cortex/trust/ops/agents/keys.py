@@ -12,7 +12,7 @@ from cortex.ops import fields
 from cortex.ops.context import Context
 from cortex.ops.journal import Proposal
 from cortex.ops.operation import Access, Cli, Remote, Request, operation
-from cortex.trust.ops.agents import derived_keys, key_creation, key_rotation
+from cortex.trust.ops.agents import key_creation, key_rotation
 from cortex.trust.ops.agents.trust_level import (
     ALL,
     AgentChange,
@@ -155,7 +155,7 @@ async def rotate(ctx: Context, request: RotateAgentKey) -> AgentChange:
     """
     log = await ctx.database.read(logs.require_log)
     if request.key is None and not _is_rotating(ctx, log, request.name):
-        await derived_keys.restore_derived_key(ctx, log.origin, request.name)
+        await key_rotation.restore_derived_key(ctx, log.origin, request.name)
     path = (
         fields.parse_path(request.key)
         if request.key is not None
@@ -183,7 +183,7 @@ def _is_rotating(ctx: Context, log: Log, name: str) -> bool:
 async def _rotate(ctx: Context, log: Log, path: Path, name: str) -> AgentChange:
     old = make_signer(await asyncio.to_thread(agent_keys.load, path, name, log.origin), "agent", path)
     custody = (await ctx.database.read(lambda tx: require_valid_key(tx, name, old.public))).custody
-    shared = custody == "server" or await derived_keys.is_derived(ctx, log.origin, name, bytes.fromhex(old.public))
+    shared = custody == "server" or await key_rotation.is_derived(ctx, log.origin, name, bytes.fromhex(old.public))
     derived = ctx.keyring.derive_key(log.origin, name, bytes.fromhex(old.public)) if shared else None
     new = make_signer(await asyncio.to_thread(agent_keys.prepare_next, path, derived), "agent", path)
     at = ctx.now()

@@ -1,13 +1,13 @@
 """The lists of operations on agents, their keys and the admin key."""
 
 from cortex.ops.operation import Operation
-from cortex.trust.ops.agents import admin_key, agents, history, keys, trust_level
+from cortex.trust.ops.agents import admin_key, agents, keys, trust_level
 
 AGENTS: tuple[Operation, ...] = (
     agents.add,
     agents.list_agents,
     agents.show,
-    history.history,
+    agents.history,
     trust_level.trust,
     trust_level.revoke,
     keys.add_key,

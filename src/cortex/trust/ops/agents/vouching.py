@@ -24,8 +24,7 @@ from cortex.trust.votes import events, policy, verdicts
 from cortex.trust.votes.events import Signed, TrustSet
 from cortex.trust.votes.keys.keyring import EventSigner, sign
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.policy import VOUCHED
-from cortex.trust.votes.vote_weights import UNIT, compute_weight_e6
+from cortex.trust.votes.policy import UNIT, VOUCHED, compute_weight_e6
 
 # A person chooses their agents' names, and each vouched agent adds to their weight.
 AGENTS_PER_PERSON_MAX = 16

@@ -18,9 +18,8 @@ from cortex.db.database import Database
 from cortex.errors import CortexError, RateLimited, Unauthenticated, Unavailable
 from cortex.memory.gate.project_access import EVERYWHERE, ProjectAccess
 from cortex.ops.permissions import SCOPES, Permissions, SignIn
-from cortex.sync.state.removed_member import MemberRemoved, is_removed
-from cortex.trust.access.api_key_expiry import has_expired
-from cortex.trust.access.api_key_records import list_key_agents
+from cortex.sync.state.cluster import MemberRemoved, is_removed
+from cortex.trust.access.api_key_records import has_expired, list_key_agents
 from cortex.trust.ops.people import api_keys
 
 CACHED_KEYS_MAX = 10_000

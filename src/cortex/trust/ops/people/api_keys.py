@@ -25,13 +25,14 @@ from cortex.ops.operation import Access, Cli, Request, Serving, Steps, Terminal,
 from cortex.ops.permissions import SCOPES, Permissions, Scope
 from cortex.sync.ops.subscriptions.state import SubscriptionState
 from cortex.trust.access import grants
-from cortex.trust.access.api_key_expiry import has_expired, parse_expiry
 from cortex.trust.access.api_key_records import (
     IS_API_KEY,
     VALID,
     ApiKeyRecord,
     KeysChanged,
     encode_patterns,
+    has_expired,
+    parse_expiry,
     read_records,
 )
 
@@ -325,7 +326,7 @@ class ReadKeyInfo(Request[KeyInfo], frozen=True, kw_only=True):
 )
 async def read_key_info(ctx: Context, request: ReadKeyInfo) -> KeyInfo:
     """Show the permissions and expiry of your own API key."""
-    from cortex.sync.ops.subscriptions.listing import list_states  # every client imports this module
+    from cortex.sync.ops.subscriptions.records import list_states  # every client imports this module
 
     states = await ctx.database.read(lambda tx: list_states(tx, ctx.settings))
     readable = [state for state in states if ctx.reach.includes(state.name)]

@@ -15,8 +15,7 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Remote, Request, Serving, Terminal, operation
 from cortex.settings import Settings
 from cortex.trust.access import grants
-from cortex.trust.access.api_key_expiry import has_expired
-from cortex.trust.access.api_key_records import ApiKeyRecord
+from cortex.trust.access.api_key_records import ApiKeyRecord, has_expired
 from cortex.trust.ops.agents import trust_people
 from cortex.trust.ops.people import api_keys, roles
 from cortex.trust.ops.people.roles import HolderName, KeyHolder, RoleField

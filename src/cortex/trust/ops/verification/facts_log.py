@@ -16,8 +16,8 @@ from cortex.memory.facts import change_order
 from cortex.trust.ops.verification import runner
 from cortex.trust.ops.verification.runner import NOTHING, LedgerTask
 from cortex.trust.texts import fact_texts
-from cortex.trust.witnesses import compare
-from cortex.trust.witnesses.compare import WitnessNote
+from cortex.trust.witnesses import client
+from cortex.trust.witnesses.client import WitnessNote
 
 # The passes of a complete verification. A non-incremental run also has `structure`.
 PASSES = frozenset({"schema", "integrity", "checkpoints", "text"})
@@ -87,7 +87,7 @@ def examine(
         with report_unexpected_errors(findings, "the log", "TREE_STATE"):
             states = chain.list_logs(tx)
             checked, to_save = _check_logs(tx, states, verified, key, findings, incremental, progress)
-            compare.compare(tx, states, notes, findings)
+            client.compare(tx, states, notes, findings)
         with report_unexpected_errors(findings, "the API key records", "KEY_RECORD"):
             known = attribution.ChainHead(*max((log.key_records for log in verified.logs), default=(0, "")))
             size, hashed = attribution.check(tx, findings, known, incremental=incremental)

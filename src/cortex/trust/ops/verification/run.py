@@ -2,7 +2,8 @@
 
 import asyncio
 import shlex
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -18,21 +19,25 @@ from cortex.ledger import chain
 from cortex.ledger.findings import CloneReport, Finding, Findings, Verification, report_unexpected_errors
 from cortex.ledger.verified_state import ReceiptsPosition
 from cortex.ops.context import Context
-from cortex.trust.ops.verification import facts_log, receipts, run_history, runner, votes_log, witness_notes
+from cortex.settings import Settings
+from cortex.trust.ops.verification import facts_log, receipts, run_history, runner, votes_log, witnesses
 from cortex.trust.ops.verification.facts_log import VerificationTask
 from cortex.trust.ops.verification.receipts import ReceiptsOutcome
 from cortex.trust.ops.verification.run_history import VerificationRun
 from cortex.trust.ops.verification.runner import LedgerTask
 from cortex.trust.ops.verification.votes_log import PassTimer, VotesExamined, VoteTask, VoteVerification
-from cortex.trust.ops.verification.witness_notes import WitnessNotes
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.receipts.comparison import OutsideEvidence, ReceiptsChecked
 from cortex.trust.votes.receipts.receipt import AgentReceipt
 from cortex.trust.votes.receipts.receipt_file import put_aside
-from cortex.trust.witnesses.compare import WitnessNote
+from cortex.trust.witnesses import client
+from cortex.trust.witnesses.client import WitnessNote, WitnessTarget
 
 # The number of transactions logs that are compared with witnesses, newest first.
 WITNESSED_LOGS_MAX = 100
+
+# The optional passes over the vote ledger, with their names in a report.
+_OPTIONAL_PASSES = {"signatures": "signatures", "policy": "weights", "text": "texts"}
 
 
 class VotesReport(VoteVerification, frozen=True, kw_only=True):
@@ -98,7 +103,7 @@ async def _read_size_and_notes(ctx: Context, task: VerificationTask) -> tuple[in
     compared = origins[:WITNESSED_LOGS_MAX]
 
     def read() -> WitnessNotes:
-        return witness_notes.read(ctx.settings, compared, "cortex ledger checkpoint")
+        return _read_witness_notes(ctx.settings, compared, "cortex ledger checkpoint")
 
     # A background task has its own loop in a daemon thread. A pool thread would delay the exit of the process.
     notes = read() if task.nice else await asyncio.to_thread(read)
@@ -239,7 +244,7 @@ async def _compare_with_evidence(
     origin = report.origin
     assert origin is not None, "only a log with an origin can be compared"
     command = "cortex vote-ledger checkpoint"
-    notes = await receipts.run_blocking(task, lambda: witness_notes.read(ctx.settings, [origin], command))
+    notes = await receipts.run_blocking(task, lambda: _read_witness_notes(ctx.settings, [origin], command))
     witness_findings = Findings()
     lines = notes.told
     unread = notes.unread
@@ -289,3 +294,104 @@ def _set_receipts_aside(unfit: dict[Path, dict[str, AgentReceipt]]) -> list[str]
                 f"them again with `cortex vote-ledger resubmit --receipts {shlex.quote(str(aside))}`"
             )
     return lines
+
+
+@dataclass(slots=True)
+class WitnessNotes:
+    """The witnesses' notes (`held`), a report line for each witness (`told`), and read errors (`unread`)."""
+
+    held: list[WitnessNote] = field(default_factory=list)
+    told: list[str] = field(default_factory=list)
+    unread: list[str] = field(default_factory=list)
+
+
+def _read_witness_notes(settings: Settings, origins: Sequence[str], command: str) -> WitnessNotes:
+    """Read the configured witnesses' notes. For HTTP witnesses, suggest `command`, which contacts them."""
+    result = WitnessNotes()
+    for target in witnesses.list_witnesses(settings) if origins else ():
+        if target.kind == "http":
+            result.told.append(f"witness {target.place}: not contacted; run `{command}` to compare with it")
+            continue
+        try:
+            notes = _read_notes(target, origins)
+        except CortexError as error:
+            result.unread.append(f"witness {target}: cannot be read ({error.message})")
+            continue
+        result.told.append(f"witness {target}: {_describe_coverage(len(notes), len(origins))}")
+        result.held += notes
+    return result
+
+
+def _read_notes(target: WitnessTarget, origins: Sequence[str]) -> list[WitnessNote]:
+    notes = ((origin, client.read_last_note(target, origin)) for origin in origins)
+    witness = runner.escape_surrogates(str(target))
+    return [WitnessNote(witness, origin, note) for origin, note in notes if note is not None]
+
+
+def _describe_coverage(note_count: int, log_count: int) -> str:
+    if not note_count:
+        return f"has no checkpoint of {'this log' if log_count == 1 else f'these {log_count} logs'}"
+    return (
+        "compared"
+        if note_count == log_count
+        else f"compared with {note_count} of {log_count} logs; has no checkpoint of the others"
+    )
+
+
+# The text of a verification report, shared by the command line and MCP. `escape` makes text from the database or from a
+# witness safe for the reader.
+
+
+def format_entry_count(count: int) -> str:
+    return format_count(count, "entry", "entries")
+
+
+def describe_extent(size: int, checked_from: int) -> str:
+    return format_entry_count(size) + (f", from entry {checked_from:,} on" if checked_from else "")
+
+
+def describe_failure(report: Verification | VotesReport) -> str:
+    return f"NOT valid: {format_count(len(report.findings) + report.more_findings, 'finding')}"
+
+
+def describe_unchecked(report: Verification | VotesReport, totals: str, escape: Callable[[str], str]) -> str:
+    missing = "; ".join(map(escape, report.unchecked))
+    return f"could not check everything: no problems in what was read ({totals}), but {missing}"
+
+
+def describe_votes_outcome(report: VotesReport, escape: Callable[[str], str]) -> str:
+    if not report.ok:
+        return describe_failure(report)
+    if report.origin is None:
+        return "nothing was checked: this database has no vote ledger yet"
+    skipped = ", ".join(word for name, word in _OPTIONAL_PASSES.items() if name not in report.passes)
+    rest = f"; not checked: {skipped}" if skipped else ""
+    roots = f", {format_count(report.merkle_roots, 'Merkle root')}" if report.merkle_roots else ""
+    totals = f"{format_count(report.votes, 'vote')}{roots}{rest}"
+    if report.unchecked:
+        return describe_unchecked(report, totals, escape)
+    if report.checked_from:
+        new_entries = format_entry_count(report.size - report.checked_from)
+        return f"no problems in the new entries ({new_entries} of {report.size:,}{rest})"
+    return f"chain valid ({totals})"
+
+
+def list_outside_notes(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    yield from map(escape, report.outside)
+    if report.not_remembered is not None:
+        yield f"result not saved: {escape(report.not_remembered)}"
+
+
+def list_clone_checks(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    if (clone := report.clone) is not None:
+        yield from map(escape, clone.done)
+        yield from (f"checked by this clone: {escape(line)}" for line in clone.checked)
+        yield f"taken from the server {escape(clone.url)}: {clone.taken}"
+
+
+def list_findings(report: Verification | VotesReport, escape: Callable[[str], str]) -> Iterator[str]:
+    for finding in report.findings:
+        where = "" if finding.entry is None else f" id={finding.entry}"
+        yield f"FAIL {finding.code}{where} {escape(finding.what)}"
+    if report.more_findings:
+        yield f"and {format_count(report.more_findings, 'more finding')}"

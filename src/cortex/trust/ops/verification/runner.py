@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from cortex.base.progress import Progress
 from cortex.base.system.python_command import build_python_command
-from cortex.db import index_check, migrate, schema_check
+from cortex.db import migrate, schema_check
 from cortex.db.connect import Tx, connect
 from cortex.db.sqlite_errors import to_caller_error
 from cortex.errors import BY_KIND, CortexError, Internal, Invalid, Unavailable
@@ -72,7 +72,7 @@ def check_schema(tx: Tx, findings: Findings) -> bool:
 def check_structure(tx: Tx, tables: Iterable[str], findings: Findings) -> None:
     """Compare tables with their indexes, since the other passes find rows only through those indexes."""
     with report_unexpected_errors(findings, "the database pages", "SCHEMA"):
-        for damage in index_check.find_damage(tx, tables):
+        for damage in schema_check.find_damage(tx, tables):
             findings.add("SCHEMA", damage)
 
 

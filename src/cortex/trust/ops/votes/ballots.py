@@ -38,8 +38,8 @@ from cortex.trust.votes.events import Ballot, Signed
 from cortex.trust.votes.keys import agent_keys
 from cortex.trust.votes.keys.keyring import EventSigner
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.receipts import promise, reader, receipt_file
-from cortex.trust.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts import reader, receipt_file
+from cortex.trust.votes.receipts.receipt import AgentReceipt, sign
 
 _ASK_FOR_REASON = "why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line"
 _OWN_FACT = "an author earns no reputation by voting on its own fact"
@@ -389,7 +389,7 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
     """
     if decided.custody == "server":
         return counted
-    signed_promise = promise.sign(
+    signed_promise = sign(
         counted.origin, counted.entry, bytes.fromhex(counted.hash), ctx.node_key.load_signer(counted.origin)
     )
     counted = msgspec.structs.replace(counted, promise=signed_promise)

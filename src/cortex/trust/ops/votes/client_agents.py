@@ -12,9 +12,10 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.sessions.activity.client_names import KNOWN_CLIENTS
 from cortex.trust.ops.agents import key_rotation, persons
-from cortex.trust.ops.votes import ballots
+from cortex.trust.ops.votes import ballots, fact_votes
+from cortex.trust.ops.votes.fact_votes import ReadVotes
 from cortex.trust.ops.votes.vote_checker import NewVote
-from cortex.trust.votes import events
+from cortex.trust.votes import events, vote_target
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import TrustSet
 from cortex.trust.votes.keys.keyring import sign
@@ -30,6 +31,8 @@ _UNVOUCHED_CONFIRMATIONS = (
     f" WHERE c.agent = ? AND c.vote = 1 AND NOT c.vouched AND e.reason GLOB '{AUTOMATIC}*'"
     f" ORDER BY c.leaf DESC LIMIT {limits.VOTES_BATCH_MAX}"
 )
+
+_CURRENT_VOTES = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest = ?"
 
 
 async def list_waiting_clients(ctx: Context) -> list[str]:
@@ -83,3 +86,20 @@ def act_as(ctx: Context, agent: str) -> Context:
     """Return the context for an automatic vote on an agent's behalf. The caller's project access still applies."""
     grant = replace(ctx.caller.grant, agent=agent, taken=frozenset())
     return replace(ctx, caller=replace(ctx.caller, actor=agent, claimed=False, for_model=True, grant=grant))
+
+
+async def read_held_votes(ctx: Context, fact_id: str) -> dict[str, int]:
+    """Return each agent's vote on a fact's newest revision. A withdrawn vote is 0.
+
+    A device asks its hub, and raises Unavailable if the hub is unreachable.
+    """
+    if (hub := ballots.find_hub_loop(ctx)) is not None:
+        response: Any = await hub.run_operation(ctx, fact_votes.read, ReadVotes(id=fact_id, limit=limits.PAGE_MAX))
+        return {vote.agent: vote.vote for vote in response.votes}
+
+    def read(tx: Tx) -> dict[str, int]:
+        target = vote_target.find_target(tx, fact_id, ctx.reach, retracted=True)
+        rows: Any = tx.execute(_CURRENT_VOTES, (target.fact, target.digest))
+        return dict(rows)
+
+    return await ctx.database.read(read)

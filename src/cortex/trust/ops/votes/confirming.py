@@ -31,8 +31,7 @@ from cortex.trust.admission.proposals import read_proposed
 from cortex.trust.ops.agents import persons
 from cortex.trust.ops.votes import ballots
 from cortex.trust.ops.votes.ballots import CountedVote
-from cortex.trust.ops.votes.client_agents import AUTOMATIC, act_as
-from cortex.trust.ops.votes.held_votes import read_held_votes
+from cortex.trust.ops.votes.client_agents import AUTOMATIC, act_as, read_held_votes
 from cortex.trust.ops.votes.vote_checker import NewVote
 from cortex.trust.votes import log as logs
 

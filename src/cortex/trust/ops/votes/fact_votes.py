@@ -11,8 +11,7 @@ from cortex.ops import fields
 from cortex.ops.consistency import Consistency
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, Tool, operation
-from cortex.trust.ops.votes.last_resolution import AdminResolution, find_last_resolution
-from cortex.trust.ops.votes.tally import Tally, read_tally_fields
+from cortex.trust.ops.votes.tally import AdminResolution, Tally, find_last_resolution, read_tally_fields
 from cortex.trust.votes import log as logs
 from cortex.trust.votes import standing, vote_target
 

@@ -22,9 +22,9 @@ from cortex.trust.ops.votes.vote_checker import read_reason
 from cortex.trust.votes import checkpoint_signing
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.keys import agent_keys
+from cortex.trust.votes.policy import UNIT
 from cortex.trust.votes.receipts import receipt_file
 from cortex.trust.votes.receipts.receipt import AgentReceipt
-from cortex.trust.votes.vote_weights import UNIT
 
 ENTRY_DIGITS_MAX = 16
 

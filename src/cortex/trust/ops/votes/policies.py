@@ -15,7 +15,7 @@ from cortex.ops.context import Context
 from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Remote, Request, operation
 from cortex.trust.ops.agents import key_rotation, registration_notes, signing
-from cortex.trust.votes import events, policy, vote_weights
+from cortex.trust.votes import events, policy
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.apply import Applied
 from cortex.trust.votes.events import PolicySet
@@ -116,8 +116,8 @@ def check_policy(wanted: Policy) -> None:
 def list_penalty_notes(tx: Tx) -> list[str]:
     """Warn if one resolution can end a new agent's weight, as under the default policy of earlier releases."""
     rules = _read_policy(tx)
-    penalty_e6 = rules.resolve * vote_weights.UNIT
-    if rules.resolve == policy.WEIGHTED.resolve or vote_weights.compute_weight_e6(rules, "standard", 0, penalty_e6):
+    penalty_e6 = rules.resolve * policy.UNIT
+    if rules.resolve == policy.WEIGHTED.resolve or policy.compute_weight_e6(rules, "standard", 0, penalty_e6):
         return []
     command = f"cortex vote-ledger policy --set resolve={policy.WEIGHTED.resolve}"
     return [f"under this policy, one wrong vote can take all of an agent's weight; to soften that, run `{command}`"]

@@ -1,6 +1,7 @@
 """The operation that declares a fact true or false with the admin key."""
 
-from typing import Annotated, Literal
+from collections.abc import Mapping, Sequence
+from typing import Annotated, Any, Literal
 
 from msgspec import Meta, structs
 
@@ -12,15 +13,19 @@ from cortex.ops.journal import EventsOrdered, Proposal
 from cortex.ops.operation import Access, Cli, Private, Remote, Request, operation
 from cortex.trust.admission import policy
 from cortex.trust.ops.agents import key_rotation, registration_notes
-from cortex.trust.ops.votes import policies, repeated_votes
-from cortex.trust.ops.votes.last_resolution import NUMBERS, Truth
-from cortex.trust.ops.votes.tally import Tally, read_tally_fields
-from cortex.trust.ops.votes.vote_checker import Reason, store_reason
+from cortex.trust.ops.votes import policies
+from cortex.trust.ops.votes.tally import NUMBERS, Tally, Truth, read_tally_fields
+from cortex.trust.ops.votes.vote_checker import Reason, SigningKey, load_signing_keys, store_reason
 from cortex.trust.votes import events, vote_target
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.apply import Applied
-from cortex.trust.votes.events import FactResolved
+from cortex.trust.votes.events import Ballot, FactResolved, Signed, compute_reason_digest
 from cortex.trust.votes.keys.keyring import sign
+from cortex.trust.votes.vote_target import VoteTarget
+
+_REASON = "withdrawn by the server, because the same vote after the admission is scored instead"
+_SCORED = "SELECT agent, vote FROM vote_current WHERE fact = ? AND digest = ? AND vote <> 0 AND NOT own"
+_CUSTODY = "SELECT DISTINCT custody FROM vote_key WHERE agent = ? AND ended IS NULL"
 
 
 class ResolveFact(Request["Resolution"], frozen=True, kw_only=True):
@@ -81,7 +86,7 @@ async def resolve(ctx: Context, request: ResolveFact) -> Resolution:
 async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
     # Unlocking the key is slow by design, so do it outside the transaction.
     _, admin = await key_rotation.load_admin_key(ctx)
-    keys = await repeated_votes.load_held_keys(ctx, request.id)
+    keys = await _load_held_keys(ctx, request.id)
     at = ctx.now()
     event_id = ctx.new_id()
     salt = ctx.new_salt()
@@ -110,7 +115,7 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             v=events.VERSION,
         )
         # The votes that admitted a proposal are on the revision before the admission, and must be scored too.
-        repeated = repeated_votes.list_repeated(tx, target)
+        repeated = _list_repeated(tx, target)
         changed = [digest for digest in repeated if query_integer(tx, _TRUTH, (target.fact, digest)) != event.truth]
         signed = [sign(event, admin)]
         notes = policies.list_penalty_notes(tx)
@@ -121,14 +126,14 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
             if held and digest not in changed:  # Accepting the proposal has scored it, so take those points back.
                 signed.append(sign(structs.replace(earlier, id=ctx.new_id(), truth=0), admin))
             if held or digest in changed:
-                signed += repeated_votes.sign_withdrawals(ctx, earlier, target.author, held, withdrawal_salt)
+                signed += _sign_withdrawals(ctx, earlier, target.author, held, withdrawal_salt)
                 signed.append(sign(earlier, admin))
             notes += [_SCORED_TWICE.format(agent) for agent in agents if agent not in keys]
 
         def build_response(tx: Tx, applied: list[Applied]) -> Resolution:
             if request.reason is not None:
                 store_reason(tx, event_id, target.fact, salt, request.reason)
-            repeated_votes.store_reasons(tx, signed, withdrawal_salt)
+            _store_reasons(tx, signed, withdrawal_salt)
             judged = {agent for digest in changed for (agent,) in tx.execute(_JUDGED, (target.fact, digest))}
             entry = applied[0]
             return Resolution(
@@ -144,3 +149,47 @@ async def _resolve(ctx: Context, request: ResolveFact) -> Resolution:
         return Proposal(EventsOrdered(at=at, events=tuple(signed)), build_response)
 
     return await ctx.journal.commit_events(decide)
+
+
+# Votes that an agent cast on a proposal, and again after its admission. A resolution must score them only once.
+# Verifiers score every current vote of a tally, so the earlier of the two ballots has to be withdrawn. The server does
+# that only for an agent whose signing key it holds, since a ballot with an agent's own key must be the agent's request.
+
+
+def _list_repeated(tx: Tx, target: VoteTarget) -> dict[bytes, list[str]]:
+    """Return the agents that have repeated their vote in a later tally, by the digest of the earlier one."""
+    later: set[Any] = set()
+    repeated = {}
+    for digest in (target.digest, *vote_target.list_proposal_digests(tx, target)):
+        votes = set(tx.execute(_SCORED, (target.fact, digest)))
+        repeated[digest] = sorted(str(agent) for agent, _ in votes & later)
+        later |= votes
+    return repeated
+
+
+async def _load_held_keys(ctx: Context, fact_id: str) -> dict[str, SigningKey]:
+    """Return the signing keys that the server holds for the agents that have repeated a vote on a fact."""
+
+    def select(tx: Tx) -> list[str]:
+        repeated = _list_repeated(tx, vote_target.find_target(tx, fact_id, ctx.reach))
+        agents = {agent for agents in repeated.values() for agent in agents}
+        return [agent for agent in agents if tx.execute(_CUSTODY, (agent,)).fetchall() == [("server",)]]
+
+    return await load_signing_keys(ctx, await ctx.database.read(select), None)
+
+
+def _sign_withdrawals(
+    ctx: Context, resolution: FactResolved, author: str, keys: Mapping[str, SigningKey], salt: bytes
+) -> list[Signed]:
+    """Withdraw the agents' votes from the tally that is about to be resolved."""
+    common: dict[str, Any] = {name: getattr(resolution, name) for name in ("at", "fact", "fact_digest", "log", "v")}
+    common |= {"author": author, "reason_digest": compute_reason_digest(salt, _REASON).hex(), "vote": 0}
+    return [
+        sign(Ballot(agent=agent, id=ctx.new_id(), key=key.signer.public, **common), key.signer)
+        for agent, key in keys.items()
+    ]
+
+
+def _store_reasons(tx: Tx, signed: Sequence[Signed], salt: bytes) -> None:
+    for ballot in (each.event for each in signed if isinstance(each.event, Ballot)):
+        store_reason(tx, ballot.id, ballot.fact, salt, _REASON)

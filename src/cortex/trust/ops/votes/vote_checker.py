@@ -15,7 +15,7 @@ from cortex.errors import Conflict, CortexError, Forbidden, IdConflict, Invalid,
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops import clock_check, consistency, fields, refuse_secrets
 from cortex.ops.context import Context
-from cortex.trust.ops.agents import derived_keys, signing
+from cortex.trust.ops.agents import key_rotation, signing
 from cortex.trust.votes import events, verdicts, vote_target
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import Ballot, Signed
@@ -321,7 +321,7 @@ async def _collect_keys(ctx: Context, names: Sequence[str]) -> dict[str, Signing
         ring.registered |= registered
         for name in uncached:
             if name in registered:
-                await derived_keys.restore_derived_key(ctx, log.origin, name)
+                await key_rotation.restore_derived_key(ctx, log.origin, name)
             own = await asyncio.to_thread(ring.find_key, log.origin, name)
             if name in registered and own is not None:
                 keys[name] = SigningKey(own, None)

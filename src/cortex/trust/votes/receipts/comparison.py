@@ -20,9 +20,9 @@ from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import Genesis, LogRestored
 from cortex.trust.votes.keys import agent_keys
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.receipts import promise, receipt_file
-from cortex.trust.votes.receipts.receipt import AgentReceipt
-from cortex.trust.witnesses.compare import WitnessNote, compare_note
+from cortex.trust.votes.receipts import receipt_file
+from cortex.trust.votes.receipts.receipt import AgentReceipt, verify
+from cortex.trust.witnesses.client import WitnessNote, compare_note
 
 # Matches receipt files, including copies and those set aside. Hidden copies are skipped, because other programs create
 # them. An agent's own name may still start with a dot.
@@ -235,7 +235,7 @@ class _SnapshotComparison:
         if receipt.promise is None:
             return False
         try:
-            signed = promise.verify(receipt.promise, self._list_vkeys(), self._log.origin)
+            signed = verify(receipt.promise, self._list_vkeys(), self._log.origin)
         except CortexError:
             return False
         return (signed.idx, signed.leaf_hash) == (receipt.idx, hashed)

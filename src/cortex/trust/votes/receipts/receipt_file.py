@@ -16,7 +16,7 @@ import msgspec
 from cortex.base import limits
 from cortex.base.system import files, private_files
 from cortex.base.system.file_lock import hold_lock
-from cortex.base.system.syncing import sync_handle
+from cortex.base.system.files import sync_handle
 from cortex.errors import Corrupt, Invalid, NotFound, TooLarge, Unavailable, describe_invalid
 from cortex.trust.votes.receipts.receipt import AgentReceipt
 

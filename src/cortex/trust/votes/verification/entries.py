@@ -7,7 +7,7 @@ Links are compared with the stored hashes, so that one edited row produces one f
 import hashlib
 import operator
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import batched
 from json.encoder import encode_basestring
@@ -18,18 +18,17 @@ from msgspec import structs
 from cortex.base import limits
 from cortex.base.progress import Progress
 from cortex.db.connect import Tx, query_integer
-from cortex.errors import Corrupt, Invalid
-from cortex.ledger import merkle
+from cortex.errors import Corrupt, CortexError, Invalid
+from cortex.ledger import checkpoint, merkle
 from cortex.ledger.findings import Findings
 from cortex.ledger.log_walk import BLOCK_LEAVES, LogWalk
 from cortex.ledger.verification import is_key_of
 from cortex.ledger.verified_state import VerifiedVotesLog
-from cortex.trust.votes import batch_signatures, events, policy
+from cortex.trust.votes import checkpoint_signing, events, policy
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.events import AdminRotated, Event, Genesis, LogRestored, PolicySet
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.verification import checkpoints
-from cortex.trust.votes.vote_weights import UNIT
+from cortex.trust.votes.policy import UNIT
 
 # The columns that `logs.encode_row` takes, followed by the display copy of the weight.
 COLUMNS = f"{logs.LEAF_COLUMNS}, vote_weight"
@@ -41,6 +40,8 @@ _TIMES = re.compile(r"(?:[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}\.
 _text = encode_basestring
 _sha256 = hashlib.sha256
 Row = tuple[Any, ...]
+
+_Row = tuple[Any, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +92,7 @@ def check(
     walk = _Walk(tx, log, findings, resume)
     start = walk.size
     _check_first(tx, log, walk)
-    checker = checkpoints.CheckpointChecker(tx, log.origin, start, findings, lambda size: _find_vkey_at(walk, size))
+    checker = CheckpointChecker(tx, log.origin, start, findings, lambda size: _find_vkey_at(walk, size))
     if remembered is not None and start < remembered.size <= last_id:
         checker.expect(remembered.size, f"the verification at {remembered.verified_at}", bytes.fromhex(remembered.root))
     done = 0
@@ -100,7 +101,7 @@ def check(
         done += len(rows)
         progress(done, log.size - start, "entries")
     checker.end(walk.size)
-    for number in batch_signatures.find_forged(tx, log.origin, start, lambda size: _find_vkey_at(walk, size)):
+    for number in checkpoint_signing.find_forged(tx, log.origin, start, lambda size: _find_vkey_at(walk, size)):
         walk.report("BATCH_ROOT", f"batch {number} has an invalid signature")
     if remembered is not None and remembered.size > walk.size:
         message = (
@@ -136,7 +137,7 @@ def _iter_chunks(tx: Tx, after: int | None) -> Iterator[tuple[Row, ...]]:
     yield from batched(rows, _CHUNK)
 
 
-def _check_chunk(tx: Tx, walk: _Walk, rows: tuple[Row, ...], checker: checkpoints.CheckpointChecker) -> None:
+def _check_chunk(tx: Tx, walk: _Walk, rows: tuple[Row, ...], checker: CheckpointChecker) -> None:
     hashes = _hash_rows(rows, walk.origin)
     if hashes is None or not _is_chunk_valid(walk, rows, hashes):
         hashes = [_check_row(walk, row) for row in rows]
@@ -289,9 +290,7 @@ def _check_batches(tx: Tx, walk: _Walk, rows: tuple[Row, ...], hashes: list[byte
     walk.batch = batch[complete:]
 
 
-def _add_to_tree(
-    walk: _Walk, rows: tuple[Row, ...], hashes: list[bytes], checker: checkpoints.CheckpointChecker
-) -> None:
+def _add_to_tree(walk: _Walk, rows: tuple[Row, ...], hashes: list[bytes], checker: CheckpointChecker) -> None:
     """Add a chunk's leaves to the tree. At each size with an expected root, compare the roots."""
     at = 0
     while at < len(hashes):
@@ -330,3 +329,113 @@ def _check_state(tx: Tx, log: Log, walk: _Walk) -> None:
     if batches != walk.votes // limits.VOTE_BATCH_LEAVES:
         message = f"the log has {batches} batches, expected {walk.votes // limits.VOTE_BATCH_LEAVES}"
         walk.report("BATCH_ROOT", message)
+
+
+# Checks the vote ledger's checkpoints. Each is checked when the integrity pass reaches its size.
+
+
+class CheckpointChecker:
+    """Checks the checkpoints beyond `start` leaves, and any other expected roots.
+
+    The pass stops at the size that `get_next_size` returns and calls `check_size`. `vkey_at` returns the signing key
+    for any size that the pass has reached.
+    """
+
+    def __init__(
+        self, tx: Tx, origin: str, start: int, findings: Findings, vkey_at: Callable[[int], str | None]
+    ) -> None:
+        self._tx = tx
+        self._origin = origin
+        self._findings = findings
+        self._vkey_at = vkey_at
+        self._size = start
+        self._expected: dict[int, tuple[str, bytes]] = {}
+        covered: Any = tx.execute(
+            "SELECT id, tree_size, created_at FROM vote_checkpoints WHERE tree_size BETWEEN 1 AND ?"
+            " ORDER BY id DESC LIMIT 1",
+            (start,),
+        ).fetchone()
+        self.seen: int = covered[0] if covered else 0
+        self._last_size: int = covered[1] if covered else 0
+        self._last_at: str | None = covered[2] if covered else None
+        # A full pass reads every row, including any that an attacker numbered below 1.
+        where = f"WHERE id > {self.seen:d}" if start else ""
+        self._rows: Any = tx.execute(
+            f"SELECT id, tree_size, tree_root, note, created_at FROM vote_checkpoints {where} ORDER BY id"
+        )
+        self._row = self._read_next_row()
+
+    def expect(self, size: int, source: str, root: bytes) -> None:
+        """Expect a root at a size. `source` names where the root came from, for the finding."""
+        self._expected[size] = (source, root)
+
+    def get_next_size(self) -> int | None:
+        sizes = list(self._expected) if self._row is None else [*self._expected, self._row[1]]
+        return min(sizes, default=None)
+
+    def check_size(self, size: int, root: bytes, ts: str) -> None:
+        self._size = size
+        source, expected = self._expected.pop(size, ("", root))
+        if root != expected:
+            self._report_rewrite(source, size)
+        while self._row is not None and self._row[1] == size:
+            number, _, _, _, created_at = self._row
+            signed_root = self._verify_row(self._row)
+            if signed_root is not None and signed_root != root:
+                self._report_rewrite(f"checkpoint {number}", size)
+            elif signed_root is not None and created_at != ts:
+                self._add(
+                    "CHECKPOINT_SEQ",
+                    f"checkpoint {number} ends at the time {ts}, but its row records {created_at}",
+                    size,
+                )
+            self._row = self._read_next_row()
+
+    def end(self, size: int) -> None:
+        """Report any checkpoints beyond the log's `size` leaves. Then check the node's checkpoint state row."""
+        while self._row is not None:
+            number, covers = self._row[:2]
+            self._verify_row(self._row)
+            self._add("TRUNCATED", f"checkpoint {number} covers {covers} entries, but the log has only {size}")
+            self._row = self._read_next_row()
+        row: Any = self._tx.execute("SELECT checkpoints, sealed_size, sealed_at FROM vote_seal").fetchone()
+        # There is no row before the first checkpoint.
+        if (row or (0, 0, None)) != (self.seen, self._last_size, self._last_at):
+            message = f"found {self.seen} checkpoints up to size {self._last_size}, but the state row records {row}"
+            self._add("CHECKPOINT_SEQ", message)
+
+    def _read_next_row(self) -> _Row | None:
+        """Return the next checkpoint that the pass has not reached yet, reporting any that are out of order."""
+        for row in self._rows:
+            number, size, _, _, created_at = row
+            self.seen += 1
+            if number != self.seen or size <= self._last_size:
+                self._add("CHECKPOINT_SEQ", f"checkpoint {number} of {size} entries is out of order", size)
+            self._last_size = size
+            self._last_at = created_at
+            if size > self._size:
+                return tuple(row)
+            self._verify_row(row)
+        return None
+
+    def _verify_row(self, row: _Row) -> bytes | None:
+        number, size, root, note, _ = row
+        vkey = self._vkey_at(size)
+        if vkey is None:
+            self._add("CHECKPOINT_SIG", f"the log has no signing key at the size of checkpoint {number}", size)
+            return None
+        try:
+            signed = checkpoint.verify(note, [vkey])
+        except CortexError as error:
+            self._add("CHECKPOINT_SIG", f"checkpoint {number}: {error.message}", size)
+            return None
+        if (signed.origin, signed.size, signed.root) != (self._origin, size, root):
+            self._add("CHECKPOINT_SIG", f"checkpoint {number} does not match its database row", size)
+            return None
+        return signed.root
+
+    def _report_rewrite(self, source: str, size: int) -> None:
+        self._add("HISTORY_REWRITTEN", f"the entries do not match the root of {source}", size)
+
+    def _add(self, code: str, what: str, entry: int | None = None) -> None:
+        self._findings.add(code, what, origin=self._origin, entry=entry)

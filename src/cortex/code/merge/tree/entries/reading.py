@@ -6,12 +6,11 @@ from functools import lru_cache
 from itertools import islice, takewhile
 
 from cortex.code.merge.tree.entries.cases import CASES, read_case, read_dispatch
-from cortex.code.merge.tree.entries.expressions import normalize, parse_call
+from cortex.code.merge.tree.entries.expressions import normalize, parse_call, read_value
 from cortex.code.merge.tree.entries.items import read_item, read_markup
 from cortex.code.merge.tree.entries.model import ListEntry, combine_entries, warns_of_order
 from cortex.code.merge.tree.entries.statements import read_statement
 from cortex.code.merge.tree.entries.styles import read_style
-from cortex.code.merge.tree.entries.values import read_value
 from cortex.code.merge.tree.kinds import FUNCTIONS, IMPORTS, parse_kinds
 from cortex.code.merge.tree.names import read_name, unwrap_declaration
 from cortex.code.merge.tree.nodes import MergeNode

@@ -2,10 +2,17 @@
 
 import re
 
-from cortex.code.merge.tree.entries.expressions import ParsedCall, list_strings, normalize, read_string, split_path
+from cortex.code.merge.tree.entries.expressions import (
+    ParsedCall,
+    is_function,
+    list_strings,
+    normalize,
+    read_string,
+    read_value,
+    split_path,
+)
 from cortex.code.merge.tree.entries.model import ListEntry
 from cortex.code.merge.tree.entries.routes import read_prefix_option, read_route
-from cortex.code.merge.tree.entries.values import is_function, read_value
 from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
 
 # Words that mark a list or a registration as a chain, in which each member sees the result of the previous one.

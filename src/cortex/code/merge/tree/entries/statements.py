@@ -2,21 +2,22 @@
 
 import re
 
-from cortex.code.merge.tree.entries.expectations import list_expectations
 from cortex.code.merge.tree.entries.expressions import (
     STRING,
     ParsedCall,
+    has_mutating_operator,
+    is_function,
     is_path,
     list_paths,
     normalize,
     parse_call,
+    read_value,
     split_bracket,
     split_path,
 )
-from cortex.code.merge.tree.entries.model import ListEntry
+from cortex.code.merge.tree.entries.model import Expectation, ListEntry
 from cortex.code.merge.tree.entries.registrations import read_registration
 from cortex.code.merge.tree.entries.routes import read_prefix_option
-from cortex.code.merge.tree.entries.values import has_mutating_operator, is_function, read_value
 from cortex.code.merge.tree.kinds import SCRIPT_LANGUAGES
 
 _TEST = re.compile(
@@ -44,6 +45,21 @@ _KOIN_BINDING = re.compile(r"(?:single|factory|viewModel)(?:Of)?\W+([A-Z]\w*)")
 # Middleware that applies only to the route that follows it in the chain.
 _ROUTE_MIDDLEWARE = re.compile(r"^(\w+\.)With\([^()]*\)\.|^(Route::)middleware\([^()]*\)->")
 _NEW_ROUTER = re.compile(r"\w*Router|Blueprint")
+
+_TITLE = re.compile(
+    rf"\b(?:def|fn|fun|func|function|void|Task) (?:\w+|`[^`]*`)|^(?:it|test|specify|scenario)[( ]\s*(?:{STRING})"
+)
+_RESULT = rf"(?P<result>{STRING}|-?\d[\d.]*|true|True|false|False|None|nil|null)"
+_EQUALS = r"(?:self\.|\$this->|Assert(?:ions)?\.)?(?:assert_?(?i:eq|equals?|same)!?|(?:Are)?Equal)[( ]"
+_ASSERTIONS = [
+    re.compile(rf"{pattern};?")
+    for pattern in (
+        rf"assert (?P<subject>[^=]+(?:=[^=]+)*) (?:==|is) {_RESULT}",
+        rf"expect\((?P<subject>.+)\)\.(?:toBe|to(?:Strict)?Equal|to (?:eql?|be))[( ]{_RESULT}\)?",
+        rf"{_EQUALS}{_RESULT}, (?P<subject>.+)",
+        rf"{_EQUALS}(?P<subject>.+), {_RESULT}\)?",
+    )
+]
 
 
 def read_statement(text: str, language: str) -> ListEntry | None:
@@ -111,3 +127,19 @@ def _read_assignment(target: str, value: str, language: str) -> ListEntry | None
         if call and _NEW_ROUTER.fullmatch(call.name) and (routes or language in SCRIPT_LANGUAGES):
             entry = entry._replace(creates=target, routes=routes)
     return entry._replace(writes=entry.writes | {split_path(each, language) for each in targets})
+
+
+# The results that a test expects. Two tests that run the same code and expect different results cannot both pass.
+
+
+def list_expectations(test: str) -> frozenset[Expectation]:
+    """Return each literal that a test compares a value with. The test's title is not part of the situation."""
+    expectations = set()
+    earlier_code = 0
+    for line in map(str.strip, _TITLE.sub("", test, count=1).splitlines()):
+        if assertion := next(filter(None, (pattern.fullmatch(line) for pattern in _ASSERTIONS)), None):
+            situation = hash((earlier_code, assertion["subject"]))
+            expectations.add(Expectation(situation, normalize(assertion["result"])))
+        if line:
+            earlier_code = hash((earlier_code, line))
+    return frozenset(expectations)

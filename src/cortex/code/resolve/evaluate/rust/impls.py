@@ -6,7 +6,7 @@ from msgspec import Struct
 
 from cortex.code.form import expressions as ex
 from cortex.code.form import keys
-from cortex.code.form.access_paths import find_last_name
+from cortex.code.form.expressions import find_last_name
 from cortex.code.languages.typed import rust_library as library
 from cortex.code.languages.typed.rust_rules import RustRules
 from cortex.code.resolve.evaluate import values as v

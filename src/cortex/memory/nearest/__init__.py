@@ -1,1 +1,0 @@
-"""Search for the facts that a newly stored one may repeat or contradict."""
