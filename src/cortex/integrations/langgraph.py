@@ -119,7 +119,7 @@ class _ItemStore(BaseStore):
         self._last_put = datetime.min.replace(tzinfo=UTC)
         self.index_config = index
         self.ttl_config = ttl
-        self._sweeper: TtlSweeper | None = None
+        self._sweeper: _TtlSweeper | None = None
         self._sweep_minutes: float = SWEEP_MINUTES_DEFAULT
         if ttl and (minutes := ttl.get("sweep_interval_minutes")):
             self._start_sweeper(minutes)
@@ -130,7 +130,7 @@ class _ItemStore(BaseStore):
         paths = _read_indexed_paths(index or {})
         embedder = None
         if index and "embed" in index:
-            embedder = IndexEmbedder(index)
+            embedder = _IndexEmbedder(index)
         elif index and "dims" in index:
             raise Invalid("the index has `dims` but no `embed`", "pass both or neither")
         with api.open(path, embedder=embedder) as memory:
@@ -374,7 +374,7 @@ class _ItemStore(BaseStore):
         if self._sweeper and self._sweeper.is_running and minutes in {None, self._sweep_minutes}:
             return self._sweeper.finished
         self._sweep_minutes = minutes or self._sweep_minutes
-        sweeper = TtlSweeper(self._sweep_in_background, self._sweep_minutes)
+        sweeper = _TtlSweeper(self._sweep_in_background, self._sweep_minutes)
         # Another thread may have started one in the meantime.
         previous = self._sweeper
         self._sweeper = sweeper
@@ -509,7 +509,7 @@ WHOLE_VALUE = ["$"]
 _OPTIONS = frozenset({"fields", "text_fields", "embed", "dims", "distance_type"})
 
 
-class IndexEmbedder:
+class _IndexEmbedder:
     """The `embed` of an index, as the embedder of a memory."""
 
     def __init__(self, index: Mapping[str, Any]) -> None:
@@ -560,7 +560,7 @@ def _split_value(text: str, paths: list[str]) -> tuple[str, str | None] | None:
     return json_text.encode_text(indexed), unindexed
 
 
-class TtlSweeper:
+class _TtlSweeper:
     """Calls the method `sweep` until it returns False, its object is freed, or `finished` is cancelled."""
 
     def __init__(self, sweep: Callable[[], bool], interval_minutes: float) -> None:

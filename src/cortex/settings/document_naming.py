@@ -16,6 +16,7 @@ from msgspec import Struct
 from cortex.base.system import files, machine
 from cortex.settings import project_detection
 from cortex.settings.settings import REPOSITORY_FILE, REPOSITORY_SETTINGS_BYTES_MAX
+from cortex.settings.table import Settings
 
 _NOT_PLAIN = re.compile(r"[^\w.-]+")
 
@@ -49,6 +50,11 @@ def build_naming_context(folder: Path, project: str, *, shared: bool) -> NamingC
         project=project,
         whose=f"{person}:" if shared else "",
     )
+
+
+def build_place_naming(settings: Settings, folder: Path, project: str) -> NamingContext:
+    """Return the context in which the memory names its documents. A server's are named like those of any team."""
+    return build_naming_context(folder, project, shared=settings.place.server is not None)
 
 
 def name_document(path: Path, context: NamingContext) -> str:

@@ -1,6 +1,7 @@
 """The table of all settings, with each one's key, scope, accepted values and default."""
 
 import os
+from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
@@ -8,6 +9,7 @@ from msgspec import Struct, structs
 
 from cortex.base import limits
 from cortex.settings import value_types
+from cortex.settings.place import Place, resolve_place
 from cortex.settings.value_types import SettingType, Value
 
 ENVIRONMENT_PREFIX = "CORTEX_"
@@ -37,7 +39,7 @@ class Setting(Struct, frozen=True):
         return ENVIRONMENT_PREFIX + self.name.upper()
 
 
-class Settings(Struct, frozen=True, kw_only=True):
+class Settings(Struct, frozen=True, kw_only=True, dict=True):
     """The value of each setting in SETTINGS."""
 
     home: Path
@@ -176,6 +178,10 @@ class Settings(Struct, frozen=True, kw_only=True):
     is_connection: bool = False
     # True while `connect` uploads `project`, which is not bound yet. The server has no other project of this machine.
     is_connecting: bool = False
+
+    @cached_property
+    def place(self) -> Place:
+        return resolve_place(self)
 
     @property
     def has_connections(self) -> bool:
