@@ -49,10 +49,7 @@ def diagnose_copies(settings: Settings, *, is_local: bool) -> CopiesFound | None
 def _read_forgotten(settings: Settings, *, with_private: bool) -> dict[str, str]:
     """Return the time at which each fact was forgotten. A fact that only moved between the databases is left out."""
     forgotten: dict[str, str] = {}
-    paths = [settings.db] if settings.url is None else []
-    if with_private:
-        paths.append(settings.private_db)
-    for path in paths:
+    for path in settings.place.local_files if with_private else settings.place.shared_files:
         with (
             suppress(CortexError, apsw.Error),  # Other checks report a database that is damaged or lost.
             closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)) as tx,

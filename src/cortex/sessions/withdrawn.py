@@ -84,8 +84,8 @@ def load_withdrawn(
     session_id = next(iter(session_ids), "")
     with ExitStack() as stack:
         private = stack.enter_context(read_database(settings, settings.private_db))
-        shared = stack.enter_context(read_database(settings, settings.db)) if settings.url is None else None
-        databases = [tx for tx in (private, shared) if tx is not None]
+        shared = [stack.enter_context(read_database(settings, path)) for path in settings.place.shared_files]
+        databases = [tx for tx in (private, *shared) if tx is not None]
         renames = withdrawal_records.list_renames(databases, settings)
         renamed_at = _find_rename(databases, session_id, [rename for rename in renames if rename.new == project])
         names = {project, *(name for one in renames if project in (one.old, one.new) for name in (one.old, one.new))}

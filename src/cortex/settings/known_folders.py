@@ -126,7 +126,7 @@ def _find_host(entry: KnownFolder) -> str | None:
 def _keep_connection(settings: Settings, before: KnownFolder, project: str) -> str | None:
     """Return the bound name that a folder keeps, so that a changed remote does not make its new facts local."""
     name = before.connected or before.project
-    if name == project or (settings.url is not None and not settings.is_connection):
+    if name == project or settings.place.kind == "server":
         return None
     from cortex.settings.connections import read_connections  # a folder's name rarely changes
 
@@ -197,7 +197,7 @@ def describe_left_facts(project: str, former: Sequence[str]) -> str:
 
 
 def locate_record(settings: Settings) -> Path:
-    if settings.url is not None and not settings.is_connection:
+    if settings.place.kind == "server":
         return settings.home / "remote.folders"
     return settings.db.with_name(f"{settings.db.name}.folders")
 

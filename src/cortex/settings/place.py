@@ -21,6 +21,8 @@ class Place(Struct, frozen=True, kw_only=True):
     """Where a request's facts are. The files that it lists need not exist yet."""
 
     kind: PlaceKind
+    # This machine's own shared database. Its other files are next to it, even if a server has the facts.
+    db: Path
     # The URL of the server that has the shared facts.
     server: str | None
     # The server's URL, or else the database's path.
@@ -38,6 +40,10 @@ class Place(Struct, frozen=True, kw_only=True):
         """Check whether the shared facts can be read without creating a database."""
         return all(path.exists() for path in self.shared_files)
 
+    def is_replicated(self) -> bool:
+        """Check whether this is a device or a cluster member. A running process can become either at any time."""
+        return any(self.locate_state(name).exists() for name in ("hub/hub.json", "cluster/roster.json"))
+
     def locate_state(self, suffix: str) -> Path:
         return Path(f"{self.state_prefix}.{suffix}")
 
@@ -46,18 +52,21 @@ def resolve_place(settings: Settings) -> Place:
     if settings.url is not None:
         return _resolve_server(settings, settings.url)
     kind: PlaceKind = "local"
-    local_files: tuple[Path, ...] = (settings.db, settings.private_db)
+    db = settings.db
+    local_files: tuple[Path, ...] = (db, settings.private_db)
     if settings.postgres_url is not None:
         kind = "postgres"
     elif settings.is_private_file:
         kind = "private"
+        db = settings.db.with_suffix("")
         local_files = (settings.db,)
     name = str(settings.db)
     return Place(
         kind=kind,
+        db=db,
         server=None,
         name=name,
-        flags={"db": name},
+        flags={"db": str(db)},
         shared_files=(settings.db,),
         local_files=local_files,
         state_prefix=name,
@@ -68,6 +77,7 @@ def _resolve_server(settings: Settings, url: str) -> Place:
     checksum = zlib.crc32(url.rstrip("/").encode())
     return Place(
         kind="connection" if settings.is_connection else "server",
+        db=settings.db,
         server=url,
         name=url,
         flags={"db": str(settings.db)} if settings.is_connection else {"url": url},

@@ -18,7 +18,7 @@ _HAS_KEY_USERS = "SELECT 1 FROM api_key WHERE revoked_at IS NULL AND last_used_a
 async def is_shared(access: MemoryAccess) -> bool:
     """Check whether other machines write to the memory."""
     settings = access.settings
-    if access.local is None or settings.hub_file.exists() or settings.roster_path.exists():
+    if access.local is None or settings.place.is_replicated():
         return True
     if not settings.db.exists():
         return False

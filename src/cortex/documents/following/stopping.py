@@ -16,7 +16,13 @@ from cortex.documents.watchlist.sources import FollowedFile, FollowedSource, Sou
 from cortex.errors import Forbidden, Invalid
 from cortex.ops.consistency import suspend_following
 from cortex.settings import Settings
-from cortex.settings.document_naming import build_naming_context, escape_name, list_places, name_document
+from cortex.settings.document_naming import (
+    build_naming_context,
+    build_place_naming,
+    escape_name,
+    list_places,
+    name_document,
+)
 from cortex.settings.project_detection import resolve_path
 
 
@@ -121,7 +127,7 @@ def _name_places(
     if folder is None or argument in stored or not os.access(folder / argument, os.F_OK):
         return {argument.rstrip("/") or argument}
     # Outside repositories, a server's documents have their owner's prefix, and private ones do not.
-    namings = (build_naming_context(folder, project, shared=shared) for shared in {False, settings.url is not None})
+    namings = (build_naming_context(folder, project, shared=False), build_place_naming(settings, folder, project))
     return {name_document(folder / argument, naming) for naming in namings}
 
 

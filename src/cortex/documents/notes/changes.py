@@ -379,10 +379,8 @@ class ForgottenNotes(ExitStack):
     def _databases(self) -> list[Tx]:
         settings = self._settings
         opened = [] if self._private is None else [self._private]
-        if settings.url is None and settings.db.exists():
-            opened.append(
-                self.enter_context(closing(connect_reader(settings.db, busy_timeout_ms=settings.busy_timeout_ms)))
-            )
+        for path in filter(Path.exists, settings.place.shared_files):
+            opened.append(self.enter_context(closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms))))
         return [tx for tx in opened if tx.table_exists("main", "forgotten_part")]
 
     @cached_property

@@ -88,7 +88,7 @@ def _write_stamps(settings: Settings, source: FollowedSource, stamps: Stamps) ->
 def is_writable(settings: Settings) -> bool:
     if not os.access(sources.locate_folder(settings), os.W_OK):
         return False
-    return settings.url is not None or os.access(settings.db, os.W_OK) or not os.access(settings.db, os.F_OK)
+    return all(os.access(path, os.W_OK) or not os.access(path, os.F_OK) for path in settings.place.shared_files)
 
 
 def explain_pause(source: FollowedSource) -> str | None:

@@ -5,7 +5,6 @@ else chose. A source of the kind `project` reads only the Markdown of a publishe
 """
 
 import os
-import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -143,9 +142,7 @@ class SourceState(Struct):
 
 def locate_folder(settings: Settings) -> Path:
     """Return the list's folder. `project_location.may_follow_files` looks for it without importing this package."""
-    if settings.url is not None:
-        return settings.home / f"remote-{zlib.crc32(settings.url.rstrip('/').encode()):08x}.followed"
-    return Path(f"{settings.db}.followed")
+    return settings.place.locate_state("followed")
 
 
 def list_sources(settings: Settings) -> list[FollowedSource]:

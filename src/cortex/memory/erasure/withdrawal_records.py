@@ -175,7 +175,7 @@ def make_settled(position: int) -> Record:
 def list_renames(databases: Iterable[Tx], settings: Settings) -> list[ProjectRename]:
     """List the renames that this machine knows. One that moved no private fact is only in the shared ledger."""
     renames = [rename for tx in databases for rename in project_aliases.read_renames(tx, settings)]
-    aliases = project_aliases.load_server_aliases(settings) if settings.url else {}
+    aliases = project_aliases.load_server_aliases(settings)
     unknown = times.from_micros(0)
     return renames + [ProjectRename(old, new, unknown, is_alias=True) for old, new in aliases.items()]
 

@@ -3,9 +3,7 @@
 A shared database derives them from its ledger. A client keeps a copy of its server's, for hooks and outages.
 """
 
-import zlib
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 
 import msgspec
 from msgspec import structs
@@ -83,7 +81,7 @@ def find_present_name(tx: Tx, settings: Settings, name: str, *, has_key: bool = 
 def load_server_aliases(settings: Settings) -> dict[str, str]:
     """Return a client's copy of its server's aliases. A damaged copy counts as empty, and the next read replaces it."""
     try:
-        content = files.read_start(_locate_copy(settings), ALIASES_BYTES_MAX)
+        content = files.read_start(settings.place.locate_state("aliases"), ALIASES_BYTES_MAX)
         aliases = msgspec.json.decode(content, type=dict[str, str])
     except OSError, ValueError, msgspec.DecodeError:
         return {}
@@ -93,14 +91,9 @@ def load_server_aliases(settings: Settings) -> dict[str, str]:
 def save_server_aliases(settings: Settings, aliases: Mapping[str, str]) -> None:
     if aliases == load_server_aliases(settings):
         return
-    path = _locate_copy(settings)
+    path = settings.place.locate_state("aliases")
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         files.replace_atomically(path, msgspec.json.encode(aliases))
     except OSError as error:
         raise Unavailable(f"cannot write {path} ({error.strerror})", "check the disk and the permissions") from None
-
-
-def _locate_copy(settings: Settings) -> Path:
-    assert settings.url is not None, "only a client keeps a copy"
-    return settings.home / f"remote-{zlib.crc32(settings.url.rstrip('/').encode()):08x}.aliases"

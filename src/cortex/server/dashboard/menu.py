@@ -36,8 +36,7 @@ async def _has_code(request: PageRequest) -> bool:
 
 
 async def _has_other_nodes(request: PageRequest) -> bool:
-    settings = request.context.settings
-    if settings.roster_path.exists() or settings.hub_file.exists():
+    if request.context.settings.place.is_replicated():
         return True
     return bool(await request.context.database.read(hub_state.list_devices))
 

@@ -66,12 +66,12 @@ class ActivityRecord:
     def locate(cls, settings: Settings) -> ActivityRecord:
         """Return the record of the configured database. Each remote server has a separate record."""
         node = "" if settings.url is None else f"-{_hash_text(settings.url.rstrip('/'))}"
-        return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}{node}"))
+        return cls(settings.db.with_name(f"{settings.place.db.name}{_SUFFIX}{node}"))
 
     @classmethod
     def locate_sent(cls, settings: Settings) -> ActivityRecord:
         """Return the record of the facts that a server of the configured database sent to its clients."""
-        return cls(settings.db.with_name(f"{_get_shared_db_name(settings)}{_SUFFIX}-sent"), SENT_BYTES_MAX)
+        return cls(settings.db.with_name(f"{settings.place.db.name}{_SUFFIX}-sent"), SENT_BYTES_MAX)
 
     def append(self, event: RecordedEvent) -> None:
         """Add an event. If it cannot be written, set the `gap` flag instead of raising."""
@@ -311,7 +311,7 @@ def decode_lines(data: bytes) -> Iterator[RecordedEvent]:
 
 def list_records(settings: Settings) -> list[ActivityRecord]:
     """Return the activity records of the database and of the remote servers that use the same private database."""
-    prefix = f"{_get_shared_db_name(settings)}{_SUFFIX}"
+    prefix = f"{settings.place.db.name}{_SUFFIX}"
     try:
         return [ActivityRecord(path) for path in settings.db.parent.iterdir() if _is_record(path, prefix)]
     except FileNotFoundError:
@@ -324,10 +324,6 @@ def make_project_flag_name(client: str, project: str) -> str:
 
 def _is_record(path: Path, prefix: str) -> bool:
     return path.name.startswith(prefix) and path.is_dir()
-
-
-def _get_shared_db_name(settings: Settings) -> str:
-    return settings.db.stem if settings.is_private_file else settings.db.name
 
 
 def _hash_text(text: str) -> str:

@@ -83,7 +83,7 @@ class RecentSession(Struct, kw_only=True, omit_defaults=True):
     def uses_memory(self, settings: Settings) -> bool:
         if "url" in self.flags:
             return self.flags["url"] == settings.url
-        return self.flags.get("db") == str(settings.db.with_suffix("") if settings.is_private_file else settings.db)
+        return self.flags.get("db") == str(settings.place.db)
 
 
 def locate_list(home: Path) -> Path:

@@ -121,7 +121,7 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
         return trigger != "turn" or elapsed >= OPEN_SESSION_SECONDS
 
     def covers(self, settings: Settings, project: str) -> bool:
-        if self.memory != name_memory(settings):
+        if self.memory != settings.place.flags:
             return False
         if project == self.project:
             return True
@@ -131,10 +131,6 @@ class DailyConsent(Struct, frozen=True, kw_only=True):
 
 def to_local_date(time: str) -> str:
     return times.parse(time).astimezone().date().isoformat()
-
-
-def name_memory(settings: Settings) -> dict[str, str]:
-    return {"db": str(settings.db)} if settings.url is None or settings.is_connection else {"url": settings.url}
 
 
 def locate_daily_lock(home: Path) -> Path:

@@ -14,7 +14,7 @@ from cortex.base.system.agent_shell import list_calling_clients
 from cortex.base.system.folder_identity import identify_folder
 from cortex.base.system.invocation import ENVIRON
 from cortex.errors import CortexError, Forbidden, Invalid, Unavailable
-from cortex.sessions.learned.daily import DailyConsent, name_memory
+from cortex.sessions.learned.daily import DailyConsent
 from cortex.sessions.learning import daily_environment
 from cortex.sessions.learning.model import ConfiguredModel, Digests
 from cortex.sessions.learning.models.choosing import choose_model
@@ -154,7 +154,7 @@ def draft_daily_consent(
     salt = secrets.token_hex(16)
     return DailyConsent(
         id=secrets.token_hex(8),
-        memory=name_memory(settings),
+        memory=settings.place.flags,
         project=target.project,
         is_named=settings.project is not None,
         raw_folder=os.fsencode(folder),

@@ -129,7 +129,7 @@ async def open_checkup(target: LearnTarget, folder: Path, cleanup: ExitStack) ->
         raise NotFound(f"cannot find the git repository of {target.project}", "run `cortex check` in its folder")
     listed = await list_all_facts(target, ListFacts(project=target.project))
     facts = [fact for fact in listed if not ranks.is_included(fact)]
-    is_shared = target.shared is None or target.settings.has_hub_file or target.settings.roster_path.exists()
+    is_shared = target.shared is None or target.settings.place.is_replicated()
     files = await asyncio.to_thread(BranchFiles, clone.git_dir, await read_secrets(target), is_shared=is_shared)
     cleanup.callback(files.close)
     report = CheckReport(project=target.project, branch=files.branch, commit=files.commit)

@@ -88,9 +88,8 @@ async def read_full_extract(
     if ctx.sent is not None:
         await asyncio.to_thread(ctx.sent.flush)
     extract = await asyncio.to_thread(read_extract, ctx, joined, since, fact_id, recent_bytes)
-    settings = ctx.settings
     devices = await ctx.database.read(DEVICES.read_all)
-    if devices or settings.roster_path.exists() or settings.hub_file.exists():
+    if devices or ctx.settings.place.is_replicated():
         extract.gaps.append("Only this machine's record was read. Each cluster member, hub and device has its own.")
     return extract
 
