@@ -35,6 +35,8 @@ class Place(Struct, frozen=True, kw_only=True):
     local_files: tuple[Path, ...]
     # The start of the path of each file that holds this machine's state about the shared facts.
     state_prefix: str
+    # The files that name a device's hub and a cluster's members.
+    peer_files: tuple[Path, ...] = ()
 
     def exists(self) -> bool:
         """Check whether the shared facts can be read without creating a database."""
@@ -42,7 +44,7 @@ class Place(Struct, frozen=True, kw_only=True):
 
     def is_replicated(self) -> bool:
         """Check whether this is a device or a cluster member. A running process can become either at any time."""
-        return any(self.locate_state(name).exists() for name in ("hub/hub.json", "cluster/roster.json"))
+        return any(path.exists() for path in self.peer_files)
 
     def locate_state(self, suffix: str) -> Path:
         return Path(f"{self.state_prefix}.{suffix}")
@@ -70,6 +72,7 @@ def resolve_place(settings: Settings) -> Place:
         shared_files=(settings.db,),
         local_files=local_files,
         state_prefix=name,
+        peer_files=(settings.hub_file, settings.roster_path),
     )
 
 

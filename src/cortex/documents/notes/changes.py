@@ -380,7 +380,8 @@ class ForgottenNotes(ExitStack):
         settings = self._settings
         opened = [] if self._private is None else [self._private]
         for path in filter(Path.exists, settings.place.shared_files):
-            opened.append(self.enter_context(closing(connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms))))
+            shared = connect_reader(path, busy_timeout_ms=settings.busy_timeout_ms)
+            opened.append(self.enter_context(closing(shared)))
         return [tx for tx in opened if tx.table_exists("main", "forgotten_part")]
 
     @cached_property
