@@ -1,4 +1,4 @@
-"""The restore step that reapplies the revocations, retractions and erasures made since the backup.
+"""The restore steps that reapply the revocations, policies, retractions and erasures made since the backup.
 
 The backup is the schema `main`, and the readable content of the database that it replaces is attached as `replaced`.
 `later_changes` decides which changes to facts still apply.

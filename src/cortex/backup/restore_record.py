@@ -1,4 +1,4 @@
-"""The restore step that writes what a server tells its clones: that it was restored, and which texts were recalled."""
+"""The restore steps of a server: ending its OAuth grants, and recording what it must tell its clones."""
 
 from collections.abc import Iterable
 from typing import Any

@@ -1,4 +1,4 @@
-"""Benchmark results. A figure is one named measurement, with its range and an optional target."""
+"""The exchange with a benchmark worker: its task, and the figures that it measures, each with an optional target."""
 
 import statistics
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""The CPU time of every process that a probe has started, including detached ones, and of a server (Linux only)."""
+"""Measurement of wall time, CPU time and memory, also for all the processes that a probe has started."""
 
 import ctypes
 import sys

@@ -1,4 +1,4 @@
-"""A check that a database's tables, indexes, views and triggers match those that the migrations create."""
+"""Checks that a database's schema is the one that the migrations create, and that its indexes match their tables."""
 
 from collections import Counter
 from collections.abc import Iterable, Iterator

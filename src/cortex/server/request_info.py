@@ -1,4 +1,4 @@
-"""Per-request details that handlers record for the log, metrics and traces.
+"""Per-request details: the headers in which a client describes itself, and what handlers record for the log.
 
 Any component may set the matched route (as a template, never the actual path), the ID of the API key, and the kind of
 error returned.

@@ -1,4 +1,4 @@
-"""Finds the unfinished sessions of a project, and writes the line that announces them."""
+"""Finds the unfinished sessions of a project, announces them, and chooses the one to continue."""
 
 import os
 import time

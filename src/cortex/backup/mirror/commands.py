@@ -1,4 +1,4 @@
-"""The commands that sync, rebuild and query the mirror."""
+"""The commands that sync, rebuild and query the mirror, and report its status."""
 
 import asyncio
 from collections.abc import Callable, Iterator, Mapping

@@ -1,4 +1,4 @@
-"""Detection of facts that may differ from their copy in the mirror.
+"""The mirror's records of facts and entities, and detection of those that may differ from their copy.
 
 Most changes appear in the ledger. State that changes without a ledger entry for the fact, such as its vote tally, is
 summarized in short strings. A fact is sent again if its summaries differ from those last sent.

@@ -1,4 +1,4 @@
-"""Parameter binding and result parsing, shared by the embedded engine and the server client."""
+"""The mirror's records, parameter binding and result parsing, shared by the embedded engine and the server client."""
 
 import hashlib
 from array import array

@@ -1,4 +1,4 @@
-"""A mirror session, which bundles the database, the workspaces, the manifest and the SurrealDB connection."""
+"""A mirror session, which sends the changes of the database and its workspaces to SurrealDB."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""Functions that open the storage for a path or `s3://` URL, and write to it with verification."""
+"""The storage for a path or `s3://` URL, with its numbered backups and exports. Each write is verified."""
 
 import hashlib
 import os

@@ -1,4 +1,4 @@
-"""When to repeat a failed request, and how to split a refused one. The caller sends the requests."""
+"""Why a provider's request failed, when to repeat it, and how to split a refused one. The caller sends it."""
 
 import json
 import math
@@ -131,7 +131,7 @@ _ERROR_CHARS = 4_000
 _RETRY_MS = 5_000
 
 
-# The causes of a provider's failures. Providers agree on neither statuses nor codes, so this module also reads their
+# The causes of a provider's failures. Providers agree on neither statuses nor codes, so this code also reads their
 # messages. No error quotes one, because it may repeat the request or the API key, and errors are logged and stored.
 
 

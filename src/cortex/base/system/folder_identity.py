@@ -1,4 +1,4 @@
-"""Recognising a folder after it was renamed or moved within its file system."""
+"""File systems: their mounts, and recognising a folder after it was renamed or moved within one."""
 
 import os
 import sys

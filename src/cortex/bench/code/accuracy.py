@@ -1,4 +1,15 @@
-"""Precision and recall of call edges on the model-labelled cases."""
+"""Precision and recall of call edges on small model-labelled programs. Each language has one file of cases:
+
+    === category/name
+    --- main.py
+    def f(): ...
+    f()
+    --- calls
+    main -> main.f
+
+`a -> b, c` lists all callees of `a`. `a ~> b` expects an edge that is at least possible. `name#2` is the second
+symbol with that name in its file. Callees outside the tree are scored for Python only.
+"""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -28,12 +39,6 @@ def probe(task: Task) -> list[Figure]:
         results.append(make_figure(f"calls in {language}: precision", "", [score.precision], at_least(precision)))
         results.append(make_figure(f"calls in {language}: recall", "", [score.recall], at_least(recall)))
     return results
-
-
-# Scoring of call graphs on small model-labelled programs. Each language has one file of cases in this format: ===
-# category/name --- main.py def f(): ... f() --- calls main -> main.f `a -> b, c` lists all callees of `a`. `a ~> b`
-# expects an edge that is at least possible. `name#2` is the second symbol with that name in its file. Callees outside
-# the tree are scored for Python only.
 
 
 class CallCase(Struct, frozen=True):

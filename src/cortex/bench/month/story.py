@@ -1,4 +1,4 @@
-"""A story: a month of agent sessions with labelled stores, and the questions that are asked afterwards."""
+"""A story, which is a month of labelled agent sessions and questions, and the records of playing it."""
 
 from collections.abc import Iterator
 from pathlib import Path, PureWindowsPath

@@ -1,4 +1,4 @@
-"""The server under test: an ordinary `cortex serve` process, by default pinned to its own core."""
+"""The server under test, by default pinned to its own core, and the measurement of its load."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""The text of callers, callees and references. Production code comes first, and omitted items are counted by file."""
+"""The order, pages and text of callers, callees and references. Production code comes first."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -119,8 +119,7 @@ def _format_files(group: FileCounts, files_max: int) -> str:
     return f"{total}: {', '.join(named)}" + (f" and {unnamed:,} more" if unnamed else "")
 
 
-# The order and the pages of a `CallReport`. Clients import this module to shorten a page. The lists of a report form
-# one sequence, so that one offset continues all of them.
+# The lists of a report form one sequence, so that one offset continues all of them.
 
 
 def rank_item(role: CodeRole | None, listed_in: str, depth: int = 1, *, is_guess: bool = True) -> tuple[int, ...]:

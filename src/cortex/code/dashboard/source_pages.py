@@ -1,4 +1,4 @@
-"""Pages for searching code and browsing folders and files."""
+"""Pages for workspaces, their files, code search and stored versions."""
 
 from typing import cast, get_args
 

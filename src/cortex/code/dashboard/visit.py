@@ -1,4 +1,4 @@
-"""A page request that is bound to one workspace and tree. Its jobs, links and templates all use that tree."""
+"""What all pages of a workspace share: a request that is bound to one tree, and the highlighting of source."""
 
 import re
 from collections.abc import Iterator

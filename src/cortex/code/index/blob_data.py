@@ -1,4 +1,4 @@
-"""The data derived from one blob, as sent from a parser process to the index database."""
+"""The data derived from one blob, and the index of the names in it."""
 
 import heapq
 from collections.abc import Container, Iterable, Iterator

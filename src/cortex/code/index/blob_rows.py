@@ -1,4 +1,4 @@
-"""Queries on the index tables that store data per blob."""
+"""Queries on the index's tables of blobs and commits, and removal of the blobs that no tree uses."""
 
 import json
 from collections.abc import Container, Iterable, Sequence

@@ -97,9 +97,6 @@ class MemoryTree:
         return self.contents.get(path)
 
 
-# Path helpers for finding modules. The root of a tree is the empty string.
-
-
 def join_path(*parts: str) -> str:
     """Join and normalize paths. A result outside the tree starts with `..` or `/`, so it matches no file."""
     joined = posixpath.normpath(posixpath.join(*parts))

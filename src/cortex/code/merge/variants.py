@@ -1,4 +1,4 @@
-"""Variants of a conflicting merge. The file is merged three times: base, ours and theirs each win once.
+"""Merging a parsed file: cleanly if possible, or else three times, so that base, ours and theirs each win once.
 
 The variants agree on everything that merged cleanly, so their differences are exactly the conflicts.
 """

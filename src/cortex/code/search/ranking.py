@@ -1,4 +1,4 @@
-"""The full-text and semantic scores of symbols, and the symbols that a query names."""
+"""The terms of a query, the symbols that it names, and their full-text and semantic scores."""
 
 import re
 from collections import Counter

@@ -1,4 +1,4 @@
-"""Finding and locking the session that a job refers to."""
+"""Finding and locking the session that a job refers to, and checking who owns it."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,4 +1,4 @@
-"""Storing workspace databases inside a backup, so that it remains one file. Indexes can be rebuilt and are omitted."""
+"""Checking workspace databases, and storing them inside a backup. Indexes can be rebuilt and are omitted."""
 
 import re
 from contextlib import ExitStack, closing, suppress

@@ -1,4 +1,4 @@
-"""A set of files to write atomically."""
+"""A set of files to write atomically, and the check that no lock forbids it."""
 
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""Refusal of files with an unresolved merge conflict, in which both sides would become facts."""
+"""Recognition of unresolved conflicts, as markers in a file or as a copy beside it. Both sides would become facts."""
 
 import re
 from collections.abc import Iterable

@@ -1,4 +1,4 @@
-"""Recognition of previously imported parts of a file, even after the fact was forgotten or the file was moved.
+"""What is known of a file's imported parts, even after a fact was forgotten or the file was moved.
 
 Forgetting a part leaves a keyed hash (HMAC). The HMAC key is derived from the signing key and is not in any
 database, plain backup or export. Reading those is thus not enough to test a guess. Hashes never leave the database.

@@ -1,4 +1,4 @@
-"""Storage of anchors under one key of a fact's `meta`. Responses add their states in the `anchors` field."""
+"""Anchors: their storage in a fact's `meta`, their text, and the words that look like one."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

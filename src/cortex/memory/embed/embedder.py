@@ -1,4 +1,4 @@
-"""The embedder interface, and validation of every embedder's output."""
+"""The embedder interface, embedding in batches, and validation of every embedder's output."""
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,4 +1,4 @@
-"""Row counts of a database."""
+"""Statistics of a database: its row counts, and its share of facts that are not in English."""
 
 import math
 import re

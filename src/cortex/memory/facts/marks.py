@@ -98,7 +98,7 @@ def select_marked_sql(mark: str) -> str:
     return mark_entries.select_marked_sql(mark, COUNTS)
 
 
-# Pinned facts, which come first in a briefing. A pin is a mark (`marks.py`), so the fact itself does not change.
+# Pinned facts, which come first in a briefing. A pin is a mark, so the fact itself does not change.
 
 
 # True if a revision aliased `r` is the current revision of a pinned fact.

@@ -1,4 +1,4 @@
-"""The briefing of a user's view, for the prompt of a chat application. `chat_packing` writes its lines.
+"""The briefing of a user's view, for the prompt of a chat application.
 
 The profile and the standing requests come first, because "Suggest a dinner" does not match "Allergic to peanuts", but
 needs it. The best matches fill the rest: the user's words, then their pasted code, then the assistant's other replies.

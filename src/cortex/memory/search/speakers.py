@@ -1,4 +1,4 @@
-"""Detection of the speakers in a project's dialogues, and of the speakers that a query mentions.
+"""The speakers in a project's dialogues, their roles, and those that a query asks about.
 
 Every turn starts with its speaker's name. A query with that name is therefore similar to everything that person said,
 on any subject. So the name is removed before embedding and used as a prior instead.

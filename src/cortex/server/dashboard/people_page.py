@@ -1,4 +1,4 @@
-"""The page for listing people with their grants, and for removing them."""
+"""The pages for a server's people, their grants and their API keys."""
 
 from starlette.responses import RedirectResponse, Response
 

@@ -1,4 +1,4 @@
-"""The server's page: its load, its health and the state of the ledgers."""
+"""The pages about the server: its load and health, its cluster or hub, and conflicts between nodes."""
 
 from typing import NamedTuple
 

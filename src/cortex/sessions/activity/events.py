@@ -1,4 +1,4 @@
-"""The events of the activity record. They hold ids, counts and times, but no prompts, queries or fact text."""
+"""The events of the activity record, and their grouping into sessions. They hold no prompts, queries or fact text."""
 
 from collections import defaultdict
 from collections.abc import Sequence

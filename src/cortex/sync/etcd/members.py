@@ -1,4 +1,4 @@
-"""Changes to etcd's own membership. Members are identified by peer URL, and every call is safe to repeat."""
+"""Connecting to an operator's etcd, and changing etcd's own membership. Every call is safe to repeat."""
 
 import ssl
 from collections.abc import Sequence

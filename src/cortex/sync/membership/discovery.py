@@ -1,4 +1,4 @@
-"""Peer discovery. The nodes in cluster.peers ask each other for their membership, signing with the shared secret."""
+"""Automatic cluster formation. The nodes in cluster.peers find each other, signing with the shared secret."""
 
 import asyncio
 import codecs

@@ -1,4 +1,4 @@
-"""The responses of the cluster operations, and the interface of the running member that reports its status."""
+"""The state of a cluster member: the responses that report it, and the marker of its removal."""
 
 from typing import Literal, Protocol
 

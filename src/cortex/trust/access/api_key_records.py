@@ -1,4 +1,4 @@
-"""The API key records that cluster members share, and the command that creates and revokes keys."""
+"""The API key records that cluster members share, their expiry, and the command that creates and revokes keys."""
 
 import re
 from collections.abc import Sequence

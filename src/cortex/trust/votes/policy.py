@@ -1,4 +1,4 @@
-"""The voting policy: the integer parameters of a `policy` event. DESIGN.md explains each one."""
+"""The voting policy: the integer parameters of a `policy` event, and the weights that follow from them."""
 
 import decimal
 from decimal import Decimal

@@ -1,4 +1,4 @@
-"""The client that submits checkpoints to a witness: a file, a git repository or a C2SP tlog-witness server."""
+"""The client that submits checkpoints to witnesses (a file, git or C2SP tlog-witness), and compares a log with them."""
 
 import re
 from collections.abc import Callable, Iterable

@@ -1,4 +1,4 @@
-"""The outlines that are read from syntax trees: shell, CSS, HTML, JSON, YAML and TOML."""
+"""The outlines of shell, CSS, HTML, JSON, YAML and TOML from syntax trees, and of Markdown and SQL from a scan."""
 
 import html
 import re

@@ -1,4 +1,4 @@
-"""The check for siblings that exclude each other, such as cases with the same label or equal enum values."""
+"""Checks for declarations that exclude each other, such as cases with the same label or equal enum values."""
 
 import re
 from collections import Counter

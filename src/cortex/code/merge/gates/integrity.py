@@ -1,4 +1,4 @@
-"""Checks for a corrupt result: new syntax errors, lost or extra tokens, and changed indentation."""
+"""Checks for a corrupt result: new syntax errors, lost, moved or doubled code, and changed nesting."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Evaluation of return values and member reads, which give a bound method or a property's result."""
+"""Evaluation of what a value yields: its return value, its members and its items."""
 
 from cortex.code.form import expressions as ex
 from cortex.code.resolve.evaluate import values as v

@@ -1,4 +1,4 @@
-"""The operation that lists agent sessions, and the list of all activity operations."""
+"""The operations that list agent sessions and the texts of their facts, and the list of all activity operations."""
 
 import asyncio
 from functools import partial

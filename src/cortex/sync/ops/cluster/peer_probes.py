@@ -1,4 +1,4 @@
-"""Compares digests and hashes with peers, to find differing facts and the entry at which a log forked."""
+"""The operations that compare this node with its peers, to find differing facts and to repair a forked log."""
 
 import asyncio
 from functools import partial

@@ -1,4 +1,4 @@
-"""A device's sync status, as recorded in its database."""
+"""A device's hub: the file with its address, and the sync status that the database records."""
 
 import hashlib
 import json

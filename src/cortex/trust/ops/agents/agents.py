@@ -1,4 +1,4 @@
-"""Operations on agents: register one, list them, show one."""
+"""Operations on agents: register one, list them, and show one with the history of its reputation."""
 
 import asyncio
 from typing import Annotated, Any

@@ -1,4 +1,4 @@
-"""Grants trust to the agents of clients that a person set up with `cortex install`."""
+"""The agents of clients that a person set up with `cortex install`: their trust, and the votes that they hold."""
 
 import asyncio
 from collections.abc import Sequence

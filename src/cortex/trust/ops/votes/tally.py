@@ -1,4 +1,4 @@
-"""The tally of a fact's votes, as it appears in responses."""
+"""The tally of a fact's votes and the admin's latest resolution, as they appear in responses."""
 
 from typing import Annotated, Any, Literal
 

@@ -1,4 +1,4 @@
-"""An agent's receipt for a vote that it signed."""
+"""An agent's receipt for a vote that it signed, and the log's promise to keep that vote."""
 
 import hashlib
 import re
