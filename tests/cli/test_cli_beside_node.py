@@ -1,4 +1,4 @@
-"""Commands use the server that has their database open, give the same results without it, and survive its crash."""
+"""Commands work on a database that a server has open, and each sees the other's changes."""
 
 import json
 import threading
@@ -7,13 +7,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
-import httpx2
 import pytest
 from tests.cli.argv import run
 
-from cortex.client.client import Client
-from cortex.server import node_file
-from nodes import run_server
+from cortex.bench.cluster.local_node import wait_for
+from nodes import Node, run_server
 
 # The key of each request to the embedder. The node and the commands have different ones.
 ASKED_BY: list[str] = []
@@ -35,20 +33,24 @@ class Embedder(BaseHTTPRequestHandler):
 
 
 @pytest.fixture(scope="module")
-def variables(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, str]]:
+def embedder() -> Iterator[dict[str, str]]:
     with ThreadingHTTPServer(("127.0.0.1", 0), Embedder) as server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
         url = f"http://127.0.0.1:{server.server_port}/v1/embeddings"
-        shared = {"CORTEX_EMBEDDER_KIND": "http", "CORTEX_EMBEDDER_URL": url, "CORTEX_EMBEDDER_MODEL": "letters"}
-        with run_server(tmp_path_factory.mktemp("beside"), CORTEX_EMBEDDER_KEY="node", **shared) as node:
-            yield shared | {"CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KEY": "command"}
+        yield {"CORTEX_EMBEDDER_KIND": "http", "CORTEX_EMBEDDER_URL": url, "CORTEX_EMBEDDER_MODEL": "letters"}
         server.shutdown()
 
 
+@pytest.fixture(scope="module")
+def node(tmp_path_factory: pytest.TempPathFactory, embedder: dict[str, str]) -> Iterator[Node]:
+    with run_server(tmp_path_factory.mktemp("beside"), CORTEX_EMBEDDER_KEY="node", **embedder) as node:
+        yield node
+
+
 @pytest.fixture(autouse=True)
-def _beside_node(home: Path, variables: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+def _beside_node(home: Path, node: Node, embedder: dict[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("CORTEX_PROJECT")
-    for name, value in variables.items():
+    for name, value in (embedder | {"CORTEX_DB": str(node.db), "CORTEX_EMBEDDER_KEY": "command"}).items():
         monkeypatch.setenv(name, value)
     ASKED_BY.clear()
 
@@ -57,28 +59,33 @@ def cortex(*words: str) -> Any:
     return run(["--json", *words]).body
 
 
-def test_server_embeds_and_results_match_direct_access(monkeypatch: pytest.MonkeyPatch) -> None:
-    def ask() -> tuple[list[Any], list[Any]]:
-        return cortex("search", "van", "--mode", "semantic")["hits"], cortex("recall")["facts"]
+def list_hits(*options: str) -> list[str]:
+    return [hit["fact"]["content"] for hit in cortex(*options, "search", "van", "--mode", "semantic")["hits"]]
 
-    monkeypatch.setenv("CORTEX_RECALL_TOKENS", "64")
+
+def test_commands_and_the_server_find_each_others_facts(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("CORTEX_KEY", node.key)
     Path("notes.md").write_text("# Van\nThe van is parked behind the old mill, next to the gate\n")
+
     assert cortex("import", "notes.md")["pending"] == 0
-    stored = cortex("store", "Invoices are sent on the 3rd, and reminders two weeks later")
-    with_node = ask()
-    assert set(ASKED_BY) == {"node"}
-    assert len(with_node[0]) == 2
+    cortex("--url", node.url, "store", "Invoices are sent on the 3rd, and reminders two weeks later")
+    cortex("store", "Backups run at night")
+    hits = list_hits()
 
-    monkeypatch.setattr(node_file, "find_node", lambda _: None)
-
-    assert with_node == ask()
+    assert len(hits) == 3
     assert "command" in ASKED_BY
-    alone = cortex("store", "Backups run at night")
-    assert alone["actor"] == stored["actor"]
-    assert alone["project"] == stored["project"]
+    assert list_hits("--url", node.url) == hits
 
 
-def test_personal_preference_is_recognised_through_the_server() -> None:
+def test_server_embeds_a_commands_fact() -> None:
+    cortex("store", "Parcels to Malta take nine days")
+
+    wait_for("the fact's vector", lambda: cortex("status")["pending"] == 0)
+
+    assert set(ASKED_BY) == {"node"}
+
+
+def test_personal_preference_is_recognised() -> None:
     stored = cortex("store", "I prefer short answers")
     cortex("retract", stored["id"])  # the other tests would find it from their projects
 
@@ -89,20 +96,3 @@ def test_local_setting_applies_when_the_server_lacks_it(monkeypatch: pytest.Monk
     monkeypatch.setenv("CORTEX_STORE_PERSONAL", "refuse")
 
     assert run(["--json", "store", "Ana's address is ana.berger@gmail.com"]).error_kind == "sensitive"
-
-
-@pytest.mark.parametrize("committed", [False, True])
-def test_unanswered_store_is_applied_once(monkeypatch: pytest.MonkeyPatch, *, committed: bool) -> None:
-    exchange = Client._send_once
-
-    async def cut_off(*given: Any) -> None:
-        if committed:
-            await exchange(*given)
-        raise httpx2.ConnectError("Connection refused")
-
-    monkeypatch.setattr(Client, "_send_once", cut_off)
-
-    answer = run(["--json", "store", "Invoices are sent on the 3rd"])
-
-    assert "without the local server" in answer.stderr
-    assert [fact["id"] for fact in cortex("list")["facts"]] == [answer.body["id"]]

@@ -128,7 +128,7 @@ def _list_served_files(settings: Settings) -> list[Path]:
     The resident process runs no command that calls another machine, because that would need each client's
     proxies and certificates.
     """
-    if not is_enabled(settings) or settings.url is not None or stat_or_none(settings.roster_path) is not None:
+    if not is_enabled(settings) or settings.url is not None:
         return []
     if settings.code_worker == "off" and stat_or_none(settings.code_folder) is not None:
         return []  # A store or hook might need a code query when it is too late to return the command to the client.

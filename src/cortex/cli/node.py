@@ -21,6 +21,7 @@ from cortex.client.opening import open_routed_app, route_connected
 from cortex.db.connect import query_value
 from cortex.errors import Invalid
 from cortex.mcp.transports.lazy_asgi import Mcp
+from cortex.memory.background import backlog
 from cortex.memory.ops.private import earlier_prompts
 from cortex.server import cache_warmup, node_file, server, tls
 from cortex.server.authentication import Authenticator
@@ -51,6 +52,8 @@ GC_THRESHOLD = 3_000
 GC_ROUNDS_PER_FULL = 400
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
+# How often a server looks for facts that another process has stored.
+NEW_FACTS_POLL_SECONDS = 0.25
 
 NO_KEY_NOTE = "No API key exists yet. To create one, run: cortex key create --name me --scopes admin"
 
@@ -132,8 +135,7 @@ async def _serve_database(
 
         def on_ready() -> None:
             if settings.serve_tls_cert is None:
-                behaviour = "" if mcp_alone else node_file.digest_behaviour(settings)
-                address = NodeAddress(node_file.to_local_url(url), authenticator.own_secret, behaviour)
+                address = NodeAddress(node_file.to_local_url(url), authenticator.own_secret, is_mcp_only=mcp_alone)
                 stack.enter_context(node_file.publish(settings.db, address))
                 if watch.left is not None and (record := node_file.find_port_record(address.url)):
                     stack.enter_context(node_file.publish(record, address))
@@ -165,14 +167,28 @@ async def open_site(
             site = PortRouter(listening.getsockname()[1], build(alone=True), site)
         warmup = asyncio.create_task(cache_warmup.warm_cache(app))
         hub_watch = asyncio.create_task(app.context.sync.watch_hub_file())
+        fact_watch = asyncio.create_task(_watch_new_facts(app))
         offers_oauth = app.context.settings.serve_public_url and not mcp_alone
         async with log_access_changes(app.context.database) if offers_oauth else nullcontext():
             yield site, mcp.close
         warmup.cancel()
         hub_watch.cancel()
+        fact_watch.cancel()
     await cache_warmup.save_top_questions(app)
     access.finish()
     await authenticator.close()
+
+
+async def _watch_new_facts(app: App) -> None:
+    """Embed the facts that commands store, until cancelled. The server's next search would otherwise miss them."""
+    database = app.context.database
+    seen = database.version()
+    while True:
+        await asyncio.sleep(NEW_FACTS_POLL_SECONDS)
+        version = database.version()
+        if version != seen and database.try_read_now(backlog.has_pending):
+            seen = version
+            app.context.semantic_index.on_pending_work()
 
 
 def listen_for_mcp(

@@ -17,7 +17,7 @@ from cortex.base import resident
 from cortex.base.system.agent_shell import find_shell_agent
 from cortex.base.system.invocation import get_current_folder, require_own_process
 from cortex.base.user_projects import is_user_project
-from cortex.cli import exit_codes, local_node, sandbox, terminal
+from cortex.cli import exit_codes, sandbox, terminal
 from cortex.cli.click_classes import Globals
 from cortex.cli.forwarding import admit_operation, await_interruptibly
 from cortex.cli.load_settings import load
@@ -27,19 +27,19 @@ from cortex.client.opening import open_routed_app
 from cortex.dispatch.catalog import BY_REQUEST, find_output
 from cortex.dispatch.confinement import act_as_agent
 from cortex.dispatch.invoke import PartialRead, decode, invoke
-from cortex.errors import CortexError, Locked, TooLarge, Unauthenticated, Unavailable
+from cortex.errors import CortexError, Locked, Unauthenticated, Unavailable
 from cortex.memory.model import KNOWN_TYPES, StoredFact
 from cortex.memory.projects.project_location import ProjectLocation, locate_project
 from cortex.ops.code_files import has_only_code
 from cortex.ops.context import Context
 from cortex.ops.operation import FileUse, Operation, Request
 from cortex.parts import PartSlot
+from cortex.server import node_file
 from cortex.settings import Settings, holds_projects, known_folders
 from cortex.settings.project_detection import USER
 from cortex.settings.value_types import Secret
 
 if TYPE_CHECKING:
-    from cortex.documents.imports.import_files import ImportFiles, ImportReport
     from cortex.memory.ops.facts.read import FactPage
     from cortex.memory.recall.briefings import Briefing
     from cortex.sync.ops.hub.hub import SetHub
@@ -82,15 +82,15 @@ def run_operation(operation: Operation, data: dict[str, object], options: Global
         return 1
     if operation.terminal.empty and loaded.origins["db"] == "default" and is_new_memory(settings):
         return _print_empty(operation.terminal.empty(project or ""), options)
+    send = _choose_backend(settings, operation, request, stream, project)
     reading = PartialRead(operation)
     if step == "merge":
-        send = partial(_dispatch, settings, operation, stream=stream)
         result = MERGE_SESSION.require("merge")(send, request, options)
     else:
         with reading:
-            result = reading.mark(request, _dispatch(settings, operation, request, stream, project))
+            result = reading.mark(request, send(request))
     if step == "invite":
-        result = local_node.offer_node_url(settings, cast("AddedPerson", result))
+        result = _offer_node_url(settings, cast("AddedPerson", result))
     options = replace(options, paged=options.paged and operation.effect == "read")
     code = _print_as_requested(result, options, to_stderr=stream.used)
     if not options.json:
@@ -117,6 +117,17 @@ def _warn_of_lost_access(settings: Settings) -> None:
         terminal.note([terminal.one_line(f"warning: this machine has lost its own access: {error}")])
     except CortexError as error:
         terminal.note([terminal.one_line(f"warning: cannot check that this machine still has access: {error}")])
+
+
+def _offer_node_url(settings: Settings, added: AddedPerson) -> AddedPerson:
+    """Offer a new person the address of this database's server, if it runs."""
+    from cortex.trust.ops.people.people_adding import offer_url  # no other command needs it
+
+    node = node_file.find_node(settings.db)
+    # A server with only MCP takes no connections, and a configured host name is of more use than a local address.
+    if node is None or node.is_mcp_only or settings.serve_names:
+        return added
+    return offer_url(added, node.url, "running_server")
 
 
 def _print_as_requested(result: Struct, options: Globals, *, to_stderr: bool) -> int:
@@ -174,7 +185,8 @@ def _print_empty(result: Struct, options: Globals) -> int:
 
 def call_operation[R: Struct](settings: Settings, request: Request[R]) -> R:
     """Run a request on the configured database or server, and return the response without printing it."""
-    return cast("R", _dispatch(settings, BY_REQUEST[type(request)], request, _Stream()))
+    send = _choose_backend(settings, BY_REQUEST[type(request)], request, _Stream())
+    return cast("R", send(request))
 
 
 def follow_project(settings: Settings) -> str:
@@ -218,50 +230,18 @@ def _uses_current_project(operation: Operation, request: Request[Any]) -> bool:
     return is_project_omitted and request.opens(operation.file) != "unused"
 
 
-def _dispatch(
+def _choose_backend(
     settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
-) -> Struct:
-    """Run a request on the configured server, on a local server for the same database, or directly on the database."""
-    if request.opens(operation.file) == "unused":
-        return _run_on_database(settings, operation, request, stream)
-    if settings.postgres_url is not None:
-        return _run_on_postgres(settings, operation, request)
-    if operation.serving.changes_access and settings.url is None:
-        from cortex.admin import disk_reserve  # no other command needs it
-
-        disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
-    if settings.url is not None:
-        return _run_on_server(local_node.add_member_secret(settings, operation), operation, request, stream)
-    node = local_node.find_node_settings(settings)
-    if node is not None and operation.terminal.step == "import" and settings.embedder_kind != "none":
-        return _import_with_local_server(settings, operation, cast("ImportFiles", request), stream)
-    if node is None or (forwarded := local_node.prepare_forwarded_request(settings, request)) is None:
-        return _run_on_database(settings, operation, request, stream, project)
-    node = structs.replace(node, project=project or locate_project(settings, get_current_folder()).name)
-    try:
-        return _run_on_server(node, operation, forwarded, stream, same_machine=True)
-    except (Unavailable, Unauthenticated, TooLarge) as error:
-        # The server died, was replaced, or enforces limits that do not apply to direct access.
-        result = _run_on_database(settings, operation, request, stream)
-        terminal.note([f"ran without the local server: {terminal.one_line(error.message)}"])
-        return result
-
-
-def _import_with_local_server(
-    settings: Settings, operation: Operation, request: ImportFiles, stream: _Stream
-) -> Struct:
-    """Read the files in this process, where their paths are valid, and let the server embed the facts."""
-    from cortex.memory.ops.search.embed import EmbedFacts  # no other command needs it
-
-    report = cast(
-        "ImportReport", _run_on_database(structs.replace(settings, embedder_kind="none"), operation, request, stream)
-    )
-    if request.dry_run or not report.pending or local_node.has_foreign_vectors(settings):
-        return report
-    try:
-        return structs.replace(report, pending=call_operation(settings, EmbedFacts()).pending)
-    except CortexError:
-        return report  # the facts are stored, and the report says how many are not embedded yet
+) -> Callable[[Request[Any]], Struct]:
+    """Return the function that runs such a request. `project` is the current folder's, if the caller has located it."""
+    kind = "local" if request.opens(operation.file) == "unused" else settings.place.kind
+    match kind:
+        case "local" | "private":
+            return partial(_run_on_database, settings, operation, stream, project)
+        case "server" | "connection":
+            return partial(_run_on_server, settings, operation, stream)
+        case "postgres":
+            return partial(_run_on_postgres, settings, operation)
 
 
 def _note_searched_project(
@@ -329,9 +309,13 @@ def _note_new_project(options: Globals, request: Request[Any], result: Struct) -
 
 
 def _run_on_database(
-    settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, project: str | None = None
+    settings: Settings, operation: Operation, stream: _Stream, project: str | None, request: Request[Any]
 ) -> Struct:
     use = request.opens(operation.file)
+    if operation.serving.changes_access and use != "unused":
+        from cortex.admin import disk_reserve  # no other command needs it
+
+        disk_reserve.release_reserve(settings.db)  # on a full disk, even opening the database needs space
     if operation.steps.removes == "erase" and settings.db == settings.home / "cortex.db":
         from cortex.memory.ops.erasure.plan import has_clients  # only an erasure needs it
 
@@ -342,10 +326,17 @@ def _run_on_database(
     with _open_context(use, settings, project) as opened:
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
-        try:
-            return _run(context, operation, request)
-        except Locked as error:
-            return _run(_prompt_for_passphrase(context, error), operation, request)
+        may_prompt = terminal.is_interactive()
+        while True:
+            try:
+                with show_progress(log=operation.terminal.step == "import") as progress:
+                    work = invoke(replace(context, progress=progress), operation, request)
+                    return asyncio.run(await_interruptibly(work))
+            except Locked as error:
+                if not may_prompt:
+                    raise
+                context = _prompt_for_passphrase(context, error)
+                may_prompt = False
 
 
 def _run_on_postgres(settings: Settings, operation: Operation, request: Request[Any]) -> Struct:
@@ -358,17 +349,16 @@ def _run_on_postgres(settings: Settings, operation: Operation, request: Request[
         return cast("Struct", asyncio.run(store.call(request, caller, progress=progress)))
 
 
-def _run_on_server(
-    settings: Settings, operation: Operation, request: Request[Any], stream: _Stream, *, same_machine: bool = False
-) -> Struct:
+def _run_on_server(settings: Settings, operation: Operation, stream: _Stream, request: Request[Any]) -> Struct:
     require_own_process()
     from cortex.client.client import Client
 
-    agent = None if same_machine else find_shell_agent()  # see `local_node.find_node_settings`
+    if operation.terminal.uses_member_secret and settings.key is None:
+        settings = _add_member_secret(settings)
 
     async def call() -> Struct:
-        async with Client(settings, same_machine=same_machine, face="cli", shell_agent=agent) as node:
-            if node.warning is not None and not same_machine:
+        async with Client(settings, face="cli", shell_agent=find_shell_agent()) as node:
+            if node.warning is not None:
                 terminal.note([f"warning: {node.warning}"])
             return cast("Struct", await node.call(request, progress=progress, emit=stream.emit))
 
@@ -376,14 +366,14 @@ def _run_on_server(
         return asyncio.run(call())
 
 
-def _run(context: Context, operation: Operation, request: Request[Any]) -> Struct:
-    with show_progress(log=operation.terminal.step == "import") as progress:
-        return asyncio.run(await_interruptibly(invoke(replace(context, progress=progress), operation, request)))
+def _add_member_secret(settings: Settings) -> Settings:
+    """Add the local secret, so that a user can query the status of their own cluster member without an API key."""
+    record = node_file.find_port_record(settings.place.name)
+    node = None if record is None else node_file.find_node(record)
+    return settings if node is None else structs.replace(settings, url=node.url, key=Secret(node.secret))
 
 
 def _prompt_for_passphrase(context: Context, error: Locked) -> Context:
-    if not terminal.is_interactive():
-        raise error
     from cortex.cli.review.keyboard import switch_line_mode  # few commands prompt
 
     with switch_line_mode(by_line=True):  # `review` reads single keys, which would break Backspace here

@@ -52,7 +52,7 @@ def run(settings: Settings, ready: Callable[[str], None], *, note: Callable[[str
 
         def on_ready() -> None:
             if settings.serve_tls_cert is None:
-                address = NodeAddress(node_file.to_local_url(url), secret, node_file.digest_behaviour(settings))
+                address = NodeAddress(node_file.to_local_url(url), secret)
                 stack.enter_context(node_file.publish(settings.db, address))
             ready(url)
 

@@ -89,7 +89,7 @@ class Caller:
             return False
         if self.grant.key is not None:
             return self.grant.agent is None
-        # Hooks also call the local server as the owner, but only CLI commands set `alone`.
+        # Hooks call the local server as the owner.
         return self.face != "rest" or self.alone
 
     def describe_writer(self, *, is_publishing: bool = False) -> ProjectWriter:

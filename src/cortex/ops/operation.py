@@ -220,8 +220,6 @@ class Terminal(Struct, frozen=True, kw_only=True):
     lists: Literal["hits", "facts"] | None = None
     # True if it stores one fact. The resident process runs no other write, because only this one may be repeated.
     is_store: bool = False
-    # How `cli/local_node` prepares it for a local server, which has the model loaded. None means that it is not sent.
-    local_server: Literal["unchanged", "store", "briefing", "audit"] | None = None
     # True if a user may ask their own cluster member for it without an API key.
     uses_member_secret: bool = False
     # True if it only reads, but checks something. In a connected clone, it names its target as a change does.

@@ -4,7 +4,6 @@ import secrets
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import lru_cache, partial
-from pathlib import Path
 from urllib.parse import unquote
 
 from cortex.app import App, sanitize_actor_name
@@ -15,7 +14,7 @@ from cortex.ops.agent_names import qualify_agent
 from cortex.ops.context import Caller, Context
 from cortex.ops.permissions import EVERYTHING
 from cortex.server.overload import OverloadGuard
-from cortex.server.request_info import AGENT, FOLDER, FOR_MODEL, SUBFOLDER, read_project
+from cortex.server.request_info import AGENT, FOR_MODEL, SUBFOLDER, read_project
 from cortex.sessions.activity.client_names import KNOWN_CLIENTS, is_client_agent
 from cortex.settings import project_detection
 from cortex.trust.ops.people.api_key_cache import ApiKeyAccess, ApiKeyCache
@@ -89,11 +88,6 @@ class Authenticator:
             context = replace(context, caller=replace(context.caller, for_model=True))
         if SUBFOLDER in headers:
             context = replace(context, caller=replace(context.caller, subfolder=unquote(headers[SUBFOLDER])))
-        if admitted is _OWNER and face == "rest" and FOLDER in headers:
-            # For a local command, resolve anchors in the worktree that the command runs in.
-            folder = Path(unquote(headers[FOLDER], errors="surrogateescape"))
-            if folder.is_absolute() and str(folder).isprintable():
-                return replace(context, caller=replace(context.caller, folder=folder))
         return context
 
     def build_caller(self, admitted: ApiKeyAccess, headers: Headers, face: str) -> Caller:
@@ -133,9 +127,6 @@ def create_caller(own: Caller, admitted: ApiKeyAccess, agent: str, project: str,
         face=face,
         project=_choose_project(admitted, project, own.project),
         claimed=grant.agent is None and admitted is not _OWNER,
-        # A local command embeds pending facts before searching, as it would without a server. Hooks also
-        # authenticate as the owner, but they name no agent and must not wait for embedding.
-        alone=admitted is _OWNER and face == "rest" and bool(agent),
         grant=grant,
     )
 

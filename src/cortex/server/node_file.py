@@ -17,8 +17,6 @@ from msgspec import Struct
 
 from cortex.base.ids import compute_sha256
 from cortex.base.system import file_lock
-from cortex.base.version import __version__
-from cortex.settings import Settings
 
 NODE_FILE_BYTES_MAX = 4 << 10
 
@@ -28,23 +26,11 @@ _PAUSE_SECONDS = 0.01
 
 
 class NodeAddress(Struct, frozen=True):
-    """A server's URL and the secret that authenticates the owner until the server stops.
-
-    `behaviour` is the server's `digest_behaviour`. It is empty if the server has no REST API and so cannot run
-    commands.
-    """
+    """A server's URL and the secret that authenticates the owner until the server stops."""
 
     url: str
     secret: str
-    behaviour: str = ""
-
-
-def digest_behaviour(settings: Settings) -> str:
-    """Hash the version and the settings that affect search results and which facts can be stored."""
-    embedder = (settings.embedder_kind, settings.embedder_local_model, settings.embedder_url, settings.embedder_model)
-    prefixes = (settings.embedder_query_prefix, settings.embedder_document_prefix)
-    deciding = (__version__, embedder, prefixes, settings.search_fusion, settings.store_personal)
-    return compute_sha256(msgspec.json.encode(deciding)).hex()
+    is_mcp_only: bool = False
 
 
 def to_local_url(url: str) -> str:

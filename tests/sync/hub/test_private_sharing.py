@@ -9,7 +9,6 @@ import pytest
 from sites import Site, Sites
 
 from cortex import requests as ask
-from cortex.cli import local_node
 from cortex.dispatch.catalog import BY_NAME
 from cortex.errors import Conflict, NotFound
 from cortex.hooks import events, recall
@@ -68,7 +67,6 @@ def test_private_file_does_not_affect_other_stores(sites: Sites) -> None:
 
     assert laptop.texts() == ["The port is 80"]
     assert laptop.call(ask.Diagnose()).ok
-    assert local_node.prepare_forwarded_request(laptop.settings, ask.StoreFact(content="Lunch is at noon")) is not None
 
 
 def test_hook_reads_past_a_private_file_that_is_being_created(sites: Sites) -> None:

@@ -163,7 +163,7 @@ class AuditFacts(Request[AuditReport], frozen=True, kw_only=True):
     steps=Steps(repository="audit", following="audit"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(local_server="audit", verifies=True),
+    terminal=Terminal(verifies=True),
 )
 async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
     """Find secrets, contradictions, duplicates and other clutter.

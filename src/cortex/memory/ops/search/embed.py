@@ -13,7 +13,7 @@ from cortex.base.result import Result
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import CortexError, Unavailable
 from cortex.ops.context import Context
-from cortex.ops.operation import Access, Cli, Private, Request, Serving, Terminal, operation
+from cortex.ops.operation import Access, Cli, Private, Request, Serving, operation
 from cortex.sessions.ops.kept_turns import embed_turns
 
 # Limits on pauses that an embedding server requests: their length, and how many in a row without progress.
@@ -55,7 +55,6 @@ class EmbedFacts(Request[Embedded], frozen=True, kw_only=True):
     access=Access(scope="admin"),
     serving=Serving(heavy=True, slow=True),
     private=Private(route="both"),
-    terminal=Terminal(local_server="unchanged"),
 )
 async def embed(ctx: Context, request: EmbedFacts) -> Embedded:
     """Embed pending facts so that semantic search finds them.

@@ -82,7 +82,7 @@ class Recall(_RecallWords, frozen=True, kw_only=True):
     steps=Steps(follows_renames=True, hands_over=True, repository="briefing", following="briefing"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(step="recall", local_server="briefing", takes_user=True, needs_embedder=True),
+    terminal=Terminal(step="recall", takes_user=True, needs_embedder=True),
     example={"query": "change the billing date", "max_tokens": 800},
 )
 async def brief(ctx: Context, request: Recall) -> briefings.Briefing:

@@ -119,9 +119,7 @@ _NO_HITS = SearchResult(hits=[], terms=[], ignored=[], mode="text", pending=0, n
     steps=Steps(follows_renames=True, joins_prompts=True, repository="facts"),
     private=Private(reads_sources=True),
     remote=Remote(outage_flag="incomplete"),
-    terminal=Terminal(
-        lists="hits", empty=lambda _project: _NO_HITS, local_server="unchanged", takes_user=True, needs_embedder=True
-    ),
+    terminal=Terminal(lists="hits", empty=lambda _project: _NO_HITS, takes_user=True, needs_embedder=True),
     example={"query": "when do invoices go out", "top_k": 5},
 )
 async def find(ctx: Context, request: SearchFacts) -> SearchResult:
