@@ -254,7 +254,7 @@ def test_every_client_names_a_gateways_answer(start_proxy, tmp_path, status, tex
     token = events.RUN.set(events.HookRun())
     with pytest.raises(cortex.Unavailable, match=expected):
         recall_from_node.select_facts(
-            settings.load(flags={"url": proxy.url, "key": proxy.key}), HookQuery(project="here"), None
+            settings.load(flags={"url": proxy.url, "key": proxy.key}), HookQuery(project="here")
         )
     events.RUN.reset(token)
 

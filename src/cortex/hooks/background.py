@@ -8,10 +8,6 @@ from cortex.base.system import invocation
 from cortex.base.system.python_command import build_python_command
 
 
-def save(home: Path) -> None:
-    start_command(home, "hook", "--waiting", "--unless-busy")
-
-
 def start_command(folder: Path, *arguments: str, output: Path | None = None) -> None:
     """Start `cortex` with these arguments in a folder, and write its standard output to the file `output`.
 

@@ -8,8 +8,8 @@ import gc
 import os
 import threading
 import time
-from collections.abc import Callable
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import NoReturn
 
@@ -89,35 +89,45 @@ def answer(words: list[str]) -> int:
     if home := flags.get("home"):
         current.environ["CORTEX_HOME"] = home  # applies to this hook and to the background save process
     action = events.get_action("".join(arguments[1:2]))
-    may_hand_back = current.is_forwarded and _admit(flags, action).has_connections
-    if words[:2] == ["--waiting", save_queue.FOLLOWED]:
-        from cortex.hooks import followed_files  # only this background process needs it
-
-        gc.set_threshold(_COLLECTED_AFTER_OBJECTS)
-        gc.enable()
-        _run_logging_errors(words, lambda: followed_files.import_changed(flags, is_awaited=save_queue.AWAITED in words))
-    elif words[:2] == ["--waiting", save_queue.REPOSITORY]:
-        from cortex.hooks import gone_names  # only this background process needs it
-
-        _run_logging_errors(words[:2], lambda: gone_names.update_cache(*words[2:]))
-    elif words[:2] == ["--waiting", save_queue.TAKE_OVER]:
-        from cortex.hooks import takeover  # needed only after a crash
-
-        _run_logging_errors(words[:2], lambda: takeover.take_over(words[2:]))
-    elif words[:2] == ["--waiting", save_queue.HISTORY]:
-        from cortex.hooks import server_history  # only this background process needs it
-
-        _run_logging_errors(words[:2], lambda: server_history.check_server(flags))
-    elif words[:1] == ["--waiting"]:
-        _run_logging_errors(words, lambda: _save_waiting(patient="--unless-busy" not in words))
+    if current.is_forwarded:
+        _admit(flags, action)
+    if words[:1] == ["--waiting"]:
+        # Log the options of an import, which name its memory. Other tasks may have long lists of paths.
+        with _log_errors(words if save_queue.FOLLOWED in words else words[:2]):
+            _run_in_background(words, flags)
     elif action == "shell":
         return answer_shell(words, _read_standard_input)
     else:
-        _print_reply(words, may_hand_back=may_hand_back)
+        _print_reply(words)
     return 0
 
 
-def _admit(flags: dict[str, str], action: str | None) -> settings.Settings:
+def _run_in_background(words: list[str], flags: dict[str, str]) -> None:
+    """Run the task that a hook has left to this process. Each task imports its own module, which hooks do not need."""
+    task = "".join(words[1:2])
+    if task == save_queue.FOLLOWED:
+        from cortex.hooks import followed_files
+
+        gc.set_threshold(_COLLECTED_AFTER_OBJECTS)
+        gc.enable()
+        followed_files.import_changed(flags, is_awaited=save_queue.AWAITED in words)
+    elif task == save_queue.REPOSITORY:
+        from cortex.hooks import gone_names
+
+        gone_names.update_cache(*words[2:])
+    elif task == save_queue.TAKE_OVER:
+        from cortex.hooks import takeover
+
+        takeover.take_over(words[2:])
+    elif task == save_queue.HISTORY:
+        from cortex.hooks import server_history
+
+        server_history.check_server(flags)
+    else:
+        _save_waiting(patient="--unless-busy" not in words)
+
+
+def _admit(flags: dict[str, str], action: str | None) -> None:
     from cortex.base import resident  # only the resident process calls this
     from cortex.settings.embedder_consent import lacks_hook_consent
 
@@ -132,11 +142,12 @@ def _admit(flags: dict[str, str], action: str | None) -> settings.Settings:
         resident.admit(config)
     except CortexError:
         raise invocation.RunLocally from None
-    return config
 
 
 def _hand_back_if_connected(flags: dict[str, str], folder: Path) -> None:
     """Leave a connected project to the hook's own process, before the session's state changes."""
+    if not invocation.CURRENT.get().is_forwarded:
+        return
     with suppress(CortexError):  # the hook's action reports it
         if events.bind_folder(events.load_local_settings(flags, folder), folder).is_connection:
             raise invocation.RunLocallyUnstarted
@@ -162,13 +173,9 @@ def answer_shell(words: list[str], read_input: Callable[[], bytes], seconds: flo
     return _CURSOR_NO_DECISION if "cursor" in hosts else 0
 
 
-def _print_reply(words: list[str], *, may_hand_back: bool = False) -> None:
+def _print_reply(words: list[str]) -> None:
     replies: list[str] = []
-
-    def handle() -> None:
-        replies.extend(_handle_event(words, may_hand_back=may_hand_back))
-
-    if not _run_bounded(words, handle, limits.HOOK_SECONDS):
+    if not _run_bounded(words, lambda: replies.extend(_handle_event(words)), limits.HOOK_SECONDS):
         _run_bounded(words, lambda: _start_takeover(words), _AFTER_TIMEOUT_SECONDS)
     if replies and (stdout := invocation.get_stream("stdout")) is not None:
         with suppress(OSError):  # the client has exited
@@ -188,7 +195,8 @@ def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> 
 
     def attempt() -> None:
         try:
-            _run_logging_errors(words, work)
+            with _log_errors(words):
+                work()
         except invocation.RunLocally as signal:
             handed_back.append(signal)
 
@@ -203,9 +211,11 @@ def _run_bounded(words: list[str], work: Callable[[], None], seconds: float) -> 
     return True
 
 
-def _run_logging_errors(words: list[str], work: Callable[[], None]) -> None:
+@contextmanager
+def _log_errors(words: list[str]) -> Iterator[None]:
+    """Log a step's error, so that the hook's other steps still run."""
     try:
-        work()
+        yield
     except Exception as error:  # noqa: BLE001  # clients hide hook errors, so `cortex doctor` reports them
         _log_error(words, error.message if isinstance(error, CortexError) else f"{type(error).__name__}: {error}")
         if isinstance(error, CortexError) and error.reason == "other_mount" and (hook := events.RUN.get(None)):
@@ -239,10 +249,9 @@ def _save_waiting(*, patient: bool) -> None:
         has_more = bool(save_queue.list_queued_paths(home) - failed)
 
 
-def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]:
+def _handle_event(words: list[str]) -> list[str]:
     events.RUN.set(events.HookRun())
     started = events.RUN.get().started
-    deadline = started + CODE_SECONDS
     arguments, flags = split_options(words)
     event = _read_event(arguments, _read_standard_input)._replace(keeps=NO_KEEP not in words)
     event = event._replace(keeps_conversation=event.keeps and KEEP_CONVERSATIONS in words)
@@ -252,35 +261,41 @@ def _handle_event(words: list[str], *, may_hand_back: bool = False) -> list[str]
     events.RUN.get().event = event
     if _is_turned_off(event, visited) or _is_paused():
         return []
-    if may_hand_back:
-        _hand_back_if_connected(flags, event.folder)
     if PLUGIN in words:
         from cortex.integrations import plugin  # other hooks do not read the client's configuration
 
         if plugin.has_installed_hooks(arguments[0], event.folder):
             return []
+    _hand_back_if_connected(flags, event.folder)
     action = events.get_action(event.name) or ""
     if invocation.CURRENT.get().is_retry:
-        _run_logging_errors(words, lambda: sessions.forget_answers(settings.home(), event.session, event.subagent))
+        with _log_errors(words):
+            sessions.forget_answers(settings.home(), event.session, event.subagent)
     texts: list[str] = []
     notices: list[str] = []
     if action == "prompt" and not event.subagent:
-        _run_logging_errors(words, lambda: texts.extend(_begin_turn(event, flags)))
+        with _log_errors(words):
+            texts += _begin_turn(event, flags)
     if action in {"prompt", "edit"}:
-        _run_logging_errors(words, lambda: texts.extend(_brief_late(words, event, flags, notices, started)))
+        with _log_errors(words):
+            if start := late_briefing.take_start_event(settings.home(), event):
+                texts += _answer_start(words, start, flags, None, notices)
     is_out_of_time = bool(texts) and time.monotonic() - started > _LATE_BRIEFING_SECONDS
     if action != "edit" and not is_out_of_time:
-        _run_logging_errors(words, lambda: texts.extend(_run_action(words, event, action, flags, notices, started)))
+        with _log_errors(words):
+            texts += _run_action(words, event, action, flags, notices)
     # A subagent's prompt is from its parent, not from the user.
     if action == "prompt" and NO_KEEP not in words and not event.subagent:
-        _run_logging_errors(words, lambda: _capture_rules(event, flags, texts, notices))
+        with _log_errors(words):
+            _capture_rules(event, flags, texts, notices)
     if action == "edit" or (CODE in words and action != "subagent"):
-        _run_logging_errors(words, lambda: texts.extend(_ask_code_memory(event, flags, deadline)))
-    _run_logging_errors(words, lambda: _mention_outage(event, texts, notices))
+        with _log_errors(words):
+            texts += _ask_code_memory(event, flags, started + CODE_SECONDS)
+    with _log_errors(words):
+        _mention_outage(event, texts, notices)
     # Do this last, so that the new process does not slow down the reply.
-    _run_logging_errors(
-        words, lambda: hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
-    )
+    with _log_errors(words):
+        hub_sync.start_for_event(flags, event.folder, always=action in {"recall", "save", "compact"})
     return [format_reply(event, "\n\n".join(texts), " ".join(notices))] if texts or notices else []
 
 
@@ -345,20 +360,22 @@ def _keep_work(event: events.Event, flags: dict[str, str], deadline: float) -> N
         keep_work(places, flags, deadline)
 
 
-def _run_action(
-    words: list[str], event: events.Event, action: str, flags: dict[str, str], notices: list[str], started: float
-) -> list[str]:
+def _run_action(words: list[str], event: Event, action: str, flags: dict[str, str], notices: list[str]) -> list[str]:
     if action == "subagent":
-        return _answer_start(words, event, flags, None, notices, started)
-    queued: list[save_queue.QueuedFolders] = []
+        return _answer_start(words, event, flags, None, notices)
+    queued = None
     if FOLLOW_MEMORY in words and NO_KEEP not in words and action != "prompt":
-        _run_logging_errors(words, lambda: queued.extend(_queue_folders(event, flags, always=action == "save")))
+        from cortex.hooks import memory_folders  # only with FOLLOW_MEMORY
+
+        with _log_errors(words):
+            queued = memory_folders.queue_changes(event, flags, always=action == "save")
     if action == "recall":
-        texts = _answer_start(words, event, flags, next(iter(queued), None), notices, started)
+        texts = _answer_start(words, event, flags, queued, notices)
         if event.host in events.STARTS_WITHOUT_PROMPT and not event.subagent:
             from cortex.hooks import tracking  # the other clients' sessions are listed at a prompt
 
-            _run_logging_errors(words, lambda: tracking.track_start(settings.home(), event, flags))
+            with _log_errors(words):
+                tracking.track_start(settings.home(), event, flags)
         return texts
     if action == "prompt":
         from cortex.hooks import recall  # reads the database, while other hooks only queue entries
@@ -366,10 +383,13 @@ def _run_action(
         config = events.load_settings(flags, event.folder)
         texts = []
         if not event.subagent and recall.has_run_learn(config):
-            _run_logging_errors(words, lambda: texts.extend(recall.deliver_learned(event, config)))
-        _run_logging_errors(words, lambda: texts.extend(recall.answer_prompt(event, config)))
+            with _log_errors(words):
+                texts += recall.deliver_learned(event, config)
+        with _log_errors(words):
+            texts += recall.answer_prompt(event, config)
         if not event.subagent:
-            _run_logging_errors(words, lambda: _mention_history(event, config, texts, notices))
+            with _log_errors(words):
+                _mention_history(event, config, texts, notices)
         return texts
     home = settings.home()
     if action == "compact":
@@ -377,15 +397,12 @@ def _run_action(
             sessions.reset_context(state, event.transcript)
             state.source = ""  # so that the next event is not mistaken for a duplicate
             state.pending_start = "compact" if event.host in events.SILENT_AFTER_COMPACTION else ""
-    is_outdated: list[bool] = []
+    always = action != "turn"
     if action in {"turn", "save"} and not event.subagent:
         from cortex.hooks import tracking  # the start hook does not need it
 
-        has_answered = action == "turn"
-        _run_logging_errors(
-            words, lambda: is_outdated.append(tracking.track_end(home, event, has_answered=has_answered))
-        )
-    always = action != "turn" or any(is_outdated)
+        with _log_errors(words):
+            always |= tracking.track_end(home, event, has_answered=action == "turn")
     has_turns = event.keeps_conversation and bool(event.session and event.transcript) and not event.subagent
     if has_turns:
         resolved = save_queue.resolve_flags(event, flags)
@@ -395,25 +412,8 @@ def _run_action(
     return []
 
 
-def _brief_late(words: list[str], event: Event, flags: dict[str, str], notices: list[str], started: float) -> list[str]:
-    start = late_briefing.take_start_event(settings.home(), event)
-    return [] if start is None else _answer_start(words, start, flags, None, notices, started)
-
-
-def _queue_folders(event: events.Event, flags: dict[str, str], *, always: bool) -> list[save_queue.QueuedFolders]:
-    from cortex.hooks import memory_folders  # only with FOLLOW_MEMORY
-
-    queued = memory_folders.queue_changes(event, flags, always=always)
-    return [queued] if queued else []
-
-
 def _answer_start(
-    words: list[str],
-    event: Event,
-    flags: dict[str, str],
-    unsaved: save_queue.QueuedFolders | None,
-    notices: list[str],
-    started: float,
+    words: list[str], event: Event, flags: dict[str, str], unsaved: save_queue.QueuedFolders | None, notices: list[str]
 ) -> list[str]:
     """Return the briefing, and append to the user's `notices`. Both are read on the same connections."""
     from cortex.hooks import recall, recall_from_file, review_notice  # most hooks only queue entries
@@ -424,45 +424,43 @@ def _answer_start(
         return [_NO_CONSENT]
     if event.subagent or get_action(event.name) == "subagent":
         return recall.answer_subagent(event, config)
-    from cortex.hooks import unfinished_work  # a subagent has its parent's task
+    from cortex.hooks import team_offer, unfinished_work  # a subagent gets neither
 
     notes: list[str] = []
     announced: list[str] = []
     with closing(recall_from_file.HookFiles(config)) as files:
         location = files.locate_project(event.folder)
-
-        def mention_review() -> None:
-            if (line := review_notice.describe_queue(files, location.name)) is not None:
+        with _log_errors(words):
+            _mention_history(event, config, notes, notices)
+        with _log_errors(words):
+            if line := unfinished_work.announce_work(event, config, location.name):
+                announced.append(line)
+                notes.append(line)
+        with _log_errors(words):
+            if recall.has_run_learn(config) and (line := recall.announce_learned(event, files, location.name)):
                 _tell_user(event, line, notes, notices)
-
-        def mention_first_share() -> None:
+        with _log_errors(words):
+            if line := review_notice.describe_queue(files, location.name):
+                _tell_user(event, line, notes, notices)
+        with _log_errors(words):
+            notes += session_folders.describe_inner_projects(config, event.folder, location.name)
+        with _log_errors(words):
             # Sessions are saved in the background, where no one would see a notice.
-            if event.keeps and files.will_share_new_project(location.name):
+            if event.keeps and hub_sync.will_share_new_project(files, location.name):
                 _tell_user(event, _FIRST_SHARE, notes, notices)
-
-        def mention_learned() -> None:
-            if (line := recall.announce_learned(event, files, location.name)) is not None:
-                _tell_user(event, line, notes, notices)
-
-        def mention_unfinished() -> None:
-            announced.extend(filter(None, [unfinished_work.announce_work(event, config, location.name)]))
-            notes.extend(announced)
-
-        _run_logging_errors(words, lambda: _mention_history(event, config, notes, notices))
-        _run_logging_errors(words, mention_unfinished)
-        if recall.has_run_learn(config):
-            _run_logging_errors(words, mention_learned)
-        _run_logging_errors(words, mention_review)
-        _run_logging_errors(
-            words, lambda: notes.extend(session_folders.describe_inner_projects(config, event.folder, location.name))
-        )
-        _run_logging_errors(words, mention_first_share)
-        _run_logging_errors(words, lambda: _mention_team_memory(event, flags, notes, notices))
+        with _log_errors(words):
+            for line in team_offer.list_weekly_offers(config, event.folder):
+                _tell_user(event, f"Cortex: {line}", notes, notices)
         if event.keeps and os.access(config.home / LEARN_CONSENTS_FILE, os.F_OK):
-            _run_logging_errors(words, lambda: _resume_learning(event, config, location.name, notes, notices))
+            with _log_errors(words):
+                _resume_learning(event, config, location.name, notes, notices)
         shown = notices if event.host in NOTICE_HOSTS else None
-        texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, started=started, notices=shown)
-        _run_logging_errors(words, lambda: _start_history_check(event, config, flags))
+        texts = recall.answer_start(event, flags, files, location, unsaved, notes=notes, notices=shown)
+        if config.is_connection:
+            from cortex.hooks import server_history  # only a connected project needs it
+
+            with _log_errors(words):
+                server_history.start_check(config, flags, event.folder)
         # The very first session may have been cut off before anything was saved.
         return texts or ([] if recall.has_memory(config) else announced)
 
@@ -484,13 +482,6 @@ def _mention_history(event: Event, config: settings.Settings, notes: list[str], 
         notes += filter(None, [advice])
 
 
-def _start_history_check(event: Event, config: settings.Settings, flags: dict[str, str]) -> None:
-    if config.is_connection:
-        from cortex.hooks import server_history  # only a connected project needs it
-
-        server_history.start_check(config, flags, event.folder)
-
-
 def _resume_learning(
     event: Event, config: settings.Settings, project: str, notes: list[str], notices: list[str]
 ) -> None:
@@ -506,13 +497,6 @@ def _resume_learning(
     if consent.is_auto:
         start = save_queue.QueuedStart(session=event.session, flags={**consent.memory, "project": project})
         save_queue.enqueue_start(config.home, start)
-
-
-def _mention_team_memory(event: events.Event, flags: dict[str, str], notes: list[str], notices: list[str]) -> None:
-    from cortex.hooks import team_offer  # only the start of a session needs it
-
-    for line in team_offer.list_weekly_offers(flags, event.folder):
-        _tell_user(event, f"Cortex: {line}", notes, notices)
 
 
 def _mention_outage(event: events.Event, texts: list[str], notices: list[str]) -> None:
@@ -571,14 +555,10 @@ def format_reply(event: Event, text: str, notice: str = "") -> str:
         return text
     if event.host == "cursor":
         proceed = {"continue": True} if get_action(event.name) == "prompt" else {}
-        return _encode_json({**proceed, "additional_context": text})
+        return msgspec.json.encode({**proceed, "additional_context": text}).decode()
     reply: dict[str, object] = {"hookSpecificOutput": {"hookEventName": event.name, "additionalContext": text}}
     if notice and event.host in NOTICE_HOSTS:
         reply["systemMessage"] = notice
     if event.host in {"vscode", "copilot"}:
         reply["additionalContext"] = text  # Copilot CLI and one of VS Code's two kinds of agents read this field
-    return _encode_json(reply)
-
-
-def _encode_json(reply: dict[str, object]) -> str:
     return msgspec.json.encode(reply).decode()

@@ -29,21 +29,17 @@ _UNFINISHED = "Some followed files are still being checked for changes, so their
 
 
 def select_current(
-    config: Settings,
-    flags: dict[str, str],
-    project: str,
-    folder: Path,
-    started: float | None,
-    select: Callable[[], HookFacts],
+    config: Settings, flags: dict[str, str], project: str, folder: Path, select: Callable[[], HookFacts]
 ) -> tuple[HookFacts, list[str]]:
     """Select a briefing's facts after importing the changed files. Also return the notes of that import."""
-    notes = refresh_for_briefing(config, flags, project, folder, started)
+    run = events.RUN.get()
+    notes = refresh_for_briefing(config, flags, project, folder, run.started)
     found = select()
-    if (stamp := events.RUN.get().followed_stamp) is not None:
+    if run.followed_stamp is not None:
         from cortex.documents.following import adoption  # only a server's client needs it
 
-        if adoption.notice_stamp(config, project, folder, stamp):
-            notes = refresh_for_briefing(config, flags, project, folder, started)
+        if adoption.notice_stamp(config, project, folder, run.followed_stamp):
+            notes = refresh_for_briefing(config, flags, project, folder, run.started)
             if _UNFINISHED not in notes:  # otherwise the hook's time is nearly used up
                 found = select()
     return found, notes
@@ -119,14 +115,6 @@ def _is_reachable(config: Settings, project: str) -> bool:
     return events.RUN.get().outage is None
 
 
-def _is_hanging(config: Settings) -> bool:
-    if config.url is None:
-        return False
-    from cortex.hooks import hanging_servers  # only a server's client needs it
-
-    return hanging_servers.is_hanging(config)
-
-
 def read_results(config: Settings, project: str, *, has_doubts: bool) -> outdated.OutdatedFiles:
     """Read what the last imports recorded. Look at the followed files again only if the refresh left doubts."""
     if has_doubts:
@@ -164,11 +152,13 @@ def _wait_for_import(
 
 def import_changed(flags: dict[str, str], *, is_awaited: bool = False) -> None:
     """Import the changed files of the current project, however long that takes. Embed them unless a hook waits."""
+    from cortex.hooks import hanging_servers  # a briefing does not need it
+
     folder = invocation.get_current_folder()
     config = events.load_settings(flags, folder)
     # The local files come first, because a server may hang.
     for own, projects in reversed(_group_projects(config, locate_project(config, folder).name)):
-        if (due := check.list_due_sources(own, projects, folder)) and not _is_hanging(own):
+        if (due := check.list_due_sources(own, projects, folder)) and not hanging_servers.is_hanging(own):
             _import(own, due, folder, is_awaited)
         if not is_awaited and _needs_embedding(own, is_importing=False):
             _embed(own)

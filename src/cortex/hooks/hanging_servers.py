@@ -46,4 +46,4 @@ def clear_hang(settings: Settings, url: str | None = None) -> None:
 
 
 def _locate_record(settings: Settings, url: str | None = None) -> Path:
-    return settings.home / "hooks" / "hanging" / ids.uuid8(str(url or settings.url).rstrip("/"))
+    return settings.home / "hooks" / "hanging" / ids.uuid8((url or settings.place.name).rstrip("/"))

@@ -1,14 +1,19 @@
-"""Background syncs that hooks start on a device. A hook never waits for one."""
+"""The hooks' part on a device that syncs with a hub. A hook never waits for a sync."""
 
 import os
 import time
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from cortex.base.system import file_lock, files
+from cortex.base.system import file_lock
+from cortex.base.system.files import stat_or_none
 from cortex.errors import CortexError
 from cortex.hooks.events import load_local_settings
-from cortex.settings import Settings
+from cortex.settings import Settings, project_detection
+
+if TYPE_CHECKING:
+    from cortex.hooks.recall_from_file import HookFiles
 
 
 def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> None:
@@ -18,7 +23,7 @@ def start_for_event(flags: dict[str, str], folder: Path, *, always: bool) -> Non
 
 def start_sync(settings: Settings, *, always: bool) -> None:
     """Start a sync unless another process is syncing. Without `always`, start at most one per `sync.seconds`."""
-    if settings.url is not None or files.stat_or_none(settings.hub_file) is None:
+    if settings.url is not None or stat_or_none(settings.hub_file) is None:
         return
     stamp = settings.hub_folder / "hook.stamp"
     with suppress(FileNotFoundError):
@@ -35,3 +40,18 @@ def start_sync(settings: Settings, *, always: bool) -> None:
     from cortex.hooks.background import start_command  # slow to import
 
     start_command(settings.hub_folder, "--db", str(settings.db.absolute()), "hub", "sync")
+
+
+def will_share_new_project(files: HookFiles, project: str) -> bool:
+    """Check whether a session's episode would be the first fact that this device shares in a project."""
+    if not files.settings.has_hub_file:
+        return False
+    with files.read_shared() as tx:
+        if tx is None:
+            return False
+        from cortex.memory.projects import first_share, private_record  # only a device needs them
+
+        record = private_record.read_record(files.settings) or private_record.PrivateRecord()
+        if record.keeps_episodes or (project == project_detection.USER and record.keeps_user):
+            return False
+        return not first_share.is_shared(tx, project)

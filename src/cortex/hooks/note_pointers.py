@@ -17,7 +17,7 @@ from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.recall import fact_lines, ranks
 from cortex.settings import Settings
-from cortex.settings.document_naming import NamingContext, build_naming_context
+from cortex.settings.document_naming import NamingContext, build_place_naming
 
 _HEADING = "Cortex: read a note below only if your task clearly needs it:"
 # A section up to this length is its own label, which costs less than opening it.
@@ -39,7 +39,7 @@ def point_to_notes(
 ) -> list[str]:
     """Return the reply with a pointer to each of the first new notes. `notes` has the sections that lead them."""
     project = query.project
-    here = build_naming_context(event.folder, project, shared=config.url is not None)
+    here = build_place_naming(config, event.folder, project)
 
     def point_to_section(section: Fact) -> Pointer:
         passage = _choose_passage(section, notes.passages.get(section.id, section.content), query.prompt or "")

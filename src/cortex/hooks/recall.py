@@ -1,7 +1,6 @@
 """Hook replies for the model: a briefing at the start of a session, and a few relevant facts with each prompt."""
 
 import os
-import time
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing, suppress
@@ -51,14 +50,12 @@ def answer_start(
     unsaved: QueuedFolders | None = None,
     *,
     notes: Iterable[str] = (),
-    started: float | None = None,
     notices: list[str] | None = None,
 ) -> list[str]:
     """Build the briefing for a new or compacted session. It is empty if the session has already seen all of it.
 
     `unsaved` are memory folders with changes that are not saved yet. `notes` are added within the token budget.
-    `started` is when the hook began, on the monotonic clock. `notices` takes lines for the user, if the client
-    shows any.
+    `notices` takes lines for the user, if the client shows any.
     """
     config = files.settings
     home = settings.home()
@@ -75,19 +72,14 @@ def answer_start(
         from cortex.hooks import followed_files  # most memories follow no files
 
         files.close()  # the briefing must include the imported changes
-        found, doubts = followed_files.select_current(config, flags, location.name, event.folder, started, select)
+        found, doubts = followed_files.select_current(config, flags, location.name, event.folder, select)
         notes = [*notes, *doubts]
         outdated = followed_files.read_results(config, location.name, has_doubts=bool(doubts))
     else:
         found = select()
     if (location.unconnected or location.left_local) and location.notice:
         notes = [*notes, location.notice]
-    notes = [*notes, *_mention_proposals(event, found, notices)]
-    if event.host in captured.FOLLOWED_CLIENTS:
-        from cortex.hooks import outdated_notes  # a prompt does not need it
-
-        with suppress(CortexError), closing(files), files.read_private() as tx:  # the selection has reported any damage
-            notes += outdated_notes.describe_outdated(tx, event.host, location.name) if tx else []
+    notes = [*notes, *_mention_proposals(event, found, notices), *_warn_of_outdated(event, files, location.name)]
     if event.source in {"resume", "fork"}:
         with sessions.open_session_state(home, event.context) as state:
             conversation = Conversation(event, state)
@@ -102,7 +94,7 @@ def answer_start(
     if outdated is not None:
         found = outdated.mark_facts(found)
         anchored = outdated.mark_facts(anchored)
-    found = _mark_gone(config, event, location.name, found, started or time.monotonic())
+    found = _mark_gone(config, event, location.name, found, RUN.get().started)
     links = Arrangement(
         facts=[*anchored.facts, *found.facts], later=anchored.later | found.later, repeats=found.repeats
     )
@@ -128,15 +120,19 @@ def answer_start(
     if event.source == "fork":
         briefing = _omit_inherited(briefing, by_id, conversation)
         has_news = bool(briefing.facts)
+    if not has_news:
+        activity.record_reply(config, event, location.name, "briefing", "")  # later tool calls are matched to it
+        return []
     sent = [structs.replace(fact, content=complete.get(fact.id, fact.content)) for fact in briefing.facts]
-    return _deliver_briefing(config, event, location.name, structs.replace(briefing, facts=sent) if has_news else None)
+    activity.record_reply(config, event, location.name, "briefing", briefing.text, sent)
+    return [briefing.text]
 
 
 def _fit_rule_files(config: Settings, event: Event, project: str, found: HookFacts, budget: int) -> HookFacts:
     """Name the rule files that do not fit. The agent will read them, so they are checked like its client's own."""
 
     def name_file(document: str) -> str:
-        place = document_naming.build_naming_context(event.folder, project, shared=config.url is not None)
+        place = document_naming.build_place_naming(config, event.folder, project)
         return locate_document(place, document) or document
 
     fitted = rule_files.fit_rule_files(found, budget, name_file)
@@ -154,6 +150,15 @@ def _mention_proposals(event: Event, found: HookFacts, notices: list[str] | None
     if notices is None:
         return [f"{line} Tell the user; do not run it yourself."]
     notices.append(line)
+    return []
+
+
+def _warn_of_outdated(event: Event, files: HookFiles, project: str) -> list[str]:
+    if event.host in captured.FOLLOWED_CLIENTS:
+        from cortex.hooks import outdated_notes  # a prompt does not need it
+
+        with suppress(CortexError), closing(files), files.read_private() as tx:  # the selection has reported any damage
+            return outdated_notes.describe_outdated(tx, event.host, project) if tx else []
     return []
 
 
@@ -185,15 +190,6 @@ def _list_omitted_rules(found: HookFacts, briefing: briefings.Briefing) -> list[
     return [rule.id for rule in rules if rule.id not in skipped]
 
 
-def _deliver_briefing(config: Settings, event: Event, project: str, briefing: briefings.Briefing | None) -> list[str]:
-    """Record a start event and return its reply. Even without a briefing, later tool calls are matched to it."""
-    if briefing is None:
-        activity.record_reply(config, event, project, "briefing", "")
-        return []
-    activity.record_reply(config, event, project, "briefing", briefing.text, briefing.facts)
-    return [briefing.text]
-
-
 def _omit_inherited(
     briefing: briefings.Briefing, by_id: dict[str, Fact], conversation: Conversation
 ) -> briefings.Briefing:
@@ -209,7 +205,7 @@ def answer_subagent(event: Event, config: Settings) -> list[str]:
     with closing(HookFiles(config)) as files:
         project = files.locate_project(event.folder).name
         found = _ask_memory(files, HookQuery(project=project, folder=find_subfolder(event.folder)))
-    place = document_naming.build_naming_context(event.folder, project, shared=config.url is not None)
+    place = document_naming.build_place_naming(config, event.folder, project)
     loaded = InstructionFiles(event.host, place)
     # Some subagents read no instruction files, so a pinned or repeated fact is shown even if it is in one.
     facts = [
@@ -529,7 +525,8 @@ def _mark_gone(
 
 
 def has_memory(config: Settings) -> bool:
-    return config.url is not None or any(stat_or_none(path) is not None for path in (config.db, config.private_db))
+    """Check for shared or private facts. Unlike `Place.exists`, raise Unavailable for an inaccessible folder."""
+    return all(map(stat_or_none, config.place.shared_files)) or stat_or_none(config.private_db) is not None
 
 
 def _drop_own_briefing(event: Event) -> str:
@@ -574,11 +571,11 @@ def _select_with_unsaved(files: HookFiles, event: Event, query: HookQuery, unsav
 def _select(files: HookFiles, event: Event, query: HookQuery) -> HookFacts:
     """Return the facts for a query, except those that the client already reads in its own files."""
     config = files.settings
-    place = document_naming.build_naming_context(event.folder, query.project, shared=config.url is not None)
+    place = document_naming.build_place_naming(config, event.folder, query.project)
     loaded = InstructionFiles(event.host, place)
     own_tag = captured.find_own_tag(event.host)
-    query = structs.replace(query, without_documents=tuple(loaded.documents), without_tag=own_tag)
-    query = structs.replace(query, folder=find_subfolder(event.folder))
+    folder = find_subfolder(event.folder)
+    query = structs.replace(query, without_documents=tuple(loaded.documents), without_tag=own_tag, folder=folder)
     found = _ask_memory(files, query)
     # The query leaves out only private notes.
     found = structs.replace(found, facts=[fact for fact in found.facts if own_tag not in fact.tags])
@@ -613,7 +610,8 @@ def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:
     """Query all sources, or only the shared facts if the private database is damaged."""
     config = files.settings
     try:
-        return _ask_sources(config, files, query)
+        select = _choose_back_end(config, may_embed=bool(query.prompt))
+        return select(files, query)
     except CortexError as error:
         from cortex.memory.projects import private_damage  # a database is rarely damaged
 
@@ -622,57 +620,63 @@ def _ask_memory(files: HookFiles, query: HookQuery) -> HookFacts:
         if damage is None:
             raise
     error_log.write_line(settings.home(), damage.message)
+    select = _choose_back_end(config, may_embed=False)
     with closing(HookFiles(config, damage.record)) as intact:
-        shared = intact.select_facts(query) if config.url is None else _ask_sources(config, intact, query)
+        shared = select(intact, query)
     notes = [] if query.anchored else [private_damage.describe_omission(damage)]
     return structs.replace(shared, notes=[*shared.notes, *notes])
 
 
-def _ask_sources(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts:
-    """Run the selection in this process. For a prompt, prefer a local process that has the model loaded."""
-    if config.url is not None:
-        from cortex.hooks import recall_from_node  # importing it takes longer than reading the database
+def _choose_back_end(config: Settings, *, may_embed: bool) -> Callable[[HookFiles, HookQuery], HookFacts]:
+    """Choose who selects the facts. Import only that back end, since some take longer to import than a read takes."""
+    if config.place.kind in {"connection", "server"}:
+        from cortex.hooks import recall_from_node
 
-        sent = structs.replace(query, without_tag=None, raw_scores=query.prompt is not None and files.has_private())
-        sent = structs.replace(sent, named=files.list_server_ids(query))
-        remote = recall_from_node.select_shared_facts(config, sent)
-        return structs.replace(files.select_facts(query, remote), corrections=remote.corrections)
-    if query.prompt and stat_or_none(config.db) is not None:
-        try:
-            if selected := _select_semantically(config, files, query):
-                activity.note_matching(config, is_semantic=True)
-                return selected
-        except CortexError as error:
-            if error.reason == "other_mount":
-                raise
-            error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
-        activity.note_matching(config, is_semantic=False)
-    return files.select_facts(query)
-
-
-def _select_semantically(config: Settings, files: HookFiles, query: HookQuery) -> HookFacts | None:
-    """Select facts with an HTTP embedder, or the model of the resident process or a local server, if there is one."""
+        return recall_from_node.select_with_private
+    if not (may_embed and config.place.exists()):
+        return HookFiles.select_facts
     if config.embedder_kind == "http":
-        from cortex.settings.embedder_consent import lacks_hook_consent  # most memories use the local model
+        from cortex.settings.embedder_consent import lacks_hook_consent
 
         if lacks_hook_consent(config):
-            return None
+            return _match_words
         from cortex.hooks import recall_by_endpoint
 
-        return recall_by_endpoint.select_facts(files, query)
-    if invocation.CURRENT.get().is_forwarded:
+        return partial(_match_meaning, recall_by_endpoint.select_facts)
+    if config.embedder_kind == "local" and invocation.CURRENT.get().is_forwarded:
         from cortex.hooks import recall_by_meaning
-        from cortex.memory.embed import choose  # the resident process has already imported both
+        from cortex.memory.embed import choose
 
-        if config.embedder_kind == "local" and not choose.explain_unavailable(config) and files.is_migrated():
-            return recall_by_meaning.select_facts(config, query)
-    from cortex.server import node_file  # only the prompt hook needs it
+        if not choose.explain_unavailable(config):
+            return partial(_match_meaning, recall_by_meaning.select_facts)
+    from cortex.server import node_file
 
-    if (local := node_file.find_node(config.db)) is None:
-        return None
-    from cortex.hooks import recall_from_node  # importing it takes longer than reading the database
+    # If the resident process is off, as in CI and in containers, only a running server has the model loaded.
+    if local := node_file.find_node(config.db):
+        from cortex.hooks import recall_from_node
 
-    return recall_from_node.select_facts(config, query, local)
+        return partial(_match_meaning, partial(recall_from_node.ask_local_server, local))
+    return _match_words
+
+
+def _match_meaning(
+    select: Callable[[HookFiles, HookQuery], HookFacts | None], files: HookFiles, query: HookQuery
+) -> HookFacts:
+    """Match a prompt with `select`. Use full-text search if that fails or returns None."""
+    try:
+        if selected := select(files, query):
+            activity.note_matching(files.settings, is_semantic=True)
+            return selected
+    except CortexError as error:
+        if error.reason == "other_mount":
+            raise
+        error_log.write_line(settings.home(), f"a prompt was matched with full-text search only: {error.message}")
+    return _match_words(files, query)
+
+
+def _match_words(files: HookFiles, query: HookQuery) -> HookFacts:
+    activity.note_matching(files.settings, is_semantic=False)
+    return files.select_facts(query)
 
 
 def _compute_checksum(fact: Fact, passage: str | None = None) -> int:

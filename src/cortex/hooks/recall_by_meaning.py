@@ -10,9 +10,10 @@ from msgspec import structs
 
 from cortex.app import App
 from cortex.client.opening import open_routed_app
+from cortex.db import migrate
 from cortex.dispatch.invoke import invoke
 from cortex.hooks.events import RUN
-from cortex.hooks.recall_from_file import HOOK_BUSY_MS
+from cortex.hooks.recall_from_file import HOOK_BUSY_MS, HookFiles
 from cortex.memory.background import backlog
 from cortex.memory.ops.search.hook_facts import select_hook_facts
 from cortex.memory.ops.search.hook_request import SelectHookFacts
@@ -20,7 +21,6 @@ from cortex.memory.prompts import terms
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.memory.prompts.meaning_match import NEUTRAL_PROMPT
 from cortex.sessions.kept.turn_vectors import QueryVector
-from cortex.settings import Settings
 
 # The time limits for embedding the facts stored since the last search. A large backlog gets less time, because it would
 # not finish anyway.
@@ -31,9 +31,16 @@ EMBED_BACKLOG_MS = 50
 _neutral_vectors: dict[str, Any] = {}
 
 
-def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
-    """Select facts from the shared and private databases, as a server does. Fail quickly if either is locked."""
-    hook_settings = structs.replace(settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
+def select_facts(files: HookFiles, query: HookQuery) -> HookFacts | None:
+    """Select facts from the shared and private databases, as a server does. Fail quickly if either is locked.
+
+    Return None if one has an older schema, because opening it for writing would migrate it.
+    """
+    for read in (files.read_shared, files.read_private):
+        with read() as tx:
+            if tx is not None and migrate.read_version(tx) != len(migrate.load_migrations()):
+                return None
+    hook_settings = structs.replace(files.settings, busy_timeout_ms=HOOK_BUSY_MS, project=query.project)
     with closing(open_routed_app(hook_settings, face="cli", create=False)) as app:
         request = msgspec.convert(msgspec.to_builtins(structs.replace(query, folder="")), SelectHookFacts)
         return asyncio.run(_select(app, request, query.folder))

@@ -1,8 +1,7 @@
 """Fact selection for hooks, directly from the databases. For speed, each database gets a single connection."""
 
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
-from functools import partial
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -66,12 +65,10 @@ class HookFiles:
 
     def locate_project(self, folder: Path) -> ProjectLocation:
         """Find a folder's project on the connection that later reads use. Each new connection parses the schema."""
-        if self.settings.url is not None:
-            return locate_project(self.settings, folder)
         try:
-            with self._read(self.settings.db) as tx:
+            with self.read_shared() as tx:
                 return locate_project(self.settings, folder, tx)
-        except CortexError as error:  # the database is missing, or the next read reports the error
+        except CortexError as error:  # the next read reports the error
             if error.reason == "other_mount":
                 raise  # Each further attempt would wait for the other side's answer, until the hook times out.
             return ProjectLocation(get_default_project(self.settings, folder))
@@ -87,40 +84,23 @@ class HookFiles:
 
         return private_record.keeps_user(self.settings)
 
-    def will_share_new_project(self, project: str) -> bool:
-        """Check whether a session's episode would be the first fact that this device shares in a project."""
-        if self.settings.url is not None or not self.settings.has_hub_file:
-            return False
-        from cortex.memory.projects import first_share, private_record  # only a device needs them
-
-        record = private_record.read_record(self.settings) or private_record.PrivateRecord()
-        if record.keeps_episodes or (project == project_detection.USER and record.keeps_user):
-            return False
-        with self._read(self.settings.db) as tx:
-            return not first_share.is_shared(tx, project)
-
-    def is_migrated(self) -> bool:
-        """Check whether the databases have the newest schema, so that opening them for writing is fast."""
-        from cortex.db import migrate  # only the resident process needs it
-
-        for path in [self.settings.db, *[self.settings.private_db] * self.has_private()]:
-            with self._read(path) as tx:
-                if migrate.read_version(tx) != len(migrate.load_migrations()):
-                    return False
-        return True
-
     def has_backlog(self) -> bool:
         """Check whether a local database has facts that are not embedded or indexed yet."""
-        shared = [self.settings.db] if self.settings.url is None else []
-        for path in filter(stat_or_none, [*shared, self.settings.private_db]):
+        for path in filter(stat_or_none, self.settings.place.local_files):
             with suppress(CortexError), self._read(path) as tx:  # the briefing's own read reports the error
                 if query_value(tx, "SELECT 1 FROM pending LIMIT 1") is not None:
                     return True
         return False
 
-    def has_private(self) -> bool:
-        with self.read_private() as tx:
-            return tx is not None
+    @contextmanager
+    def read_shared(self) -> Iterator[Tx | None]:
+        """Yield the shared database, or None if it is missing or its facts are on a server."""
+        path = next(filter(stat_or_none, self.settings.place.shared_files), None)
+        if path is None:
+            yield None
+            return
+        with self._read(path) as tx:
+            yield tx
 
     @contextmanager
     def read_private(self) -> Iterator[Tx | None]:
@@ -131,20 +111,19 @@ class HookFiles:
         with self._read(self.settings.private_db) as tx:
             yield tx if tx.table_exists("main", "member") else None
 
-    def list_server_ids(self, query: HookQuery) -> tuple[str, ...]:
-        """Return the ids of the server's facts that assessments and repeats depend on."""
-        is_sent = None
-        if self.settings.is_connection:
-            is_sent = partial(holds_projects, self.settings)
+    def list_server_ids(self, query: HookQuery, is_sent: Callable[[str], bool] | None) -> tuple[str, ...]:
+        """Return the ids of the server's facts that assessments and repeats depend on. `is_sent` filters projects."""
         with self._open_filtered(self._build_filters(query)) as sources:
-            records = open_records(sources, TimeView(times.now()), {}) if sources else None
+            if not sources:
+                return ()
+            records = open_records(sources, TimeView(times.now()), {})
             return tuple(records.list_server_ids(is_sent)[:NAMED_FACTS_MAX]) if records else ()
 
     def list_included(self, project: str) -> tuple[str, ...]:
         """Return the local projects that a project includes."""
-        if self.settings.url is not None or stat_or_none(self.settings.db) is None:
-            return ()
-        with self._read(self.settings.db) as tx:
+        with self.read_shared() as tx:
+            if tx is None:
+                return ()
             return keep_readable(list_included(tx, project), TOLD.reach, self.settings)
 
     def select_facts(
@@ -190,11 +169,7 @@ class HookFiles:
 
     @contextmanager
     def _open_filtered(self, filters: Filters) -> Iterator[list[FactSource]]:
-        with ExitStack() as stack:
-            shared = None
-            if self.settings.url is None and stat_or_none(self.settings.db) is not None:
-                shared = stack.enter_context(self._read(self.settings.db))
-            private = stack.enter_context(self.read_private())
+        with self.read_shared() as shared, self.read_private() as private:
             yield build_sources(shared, private, filters)
 
     @contextmanager

@@ -4,6 +4,7 @@ It sends one small request itself, because importing the usual REST client takes
 """
 
 import time
+from functools import partial
 
 import msgspec
 from msgspec import structs
@@ -14,6 +15,7 @@ from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.errors import CortexError, Unavailable
 from cortex.hooks import error_log, events, hanging_servers, server_history
+from cortex.hooks.recall_from_file import HookFiles
 from cortex.memory.prompts.hook_query import HookFacts, HookQuery
 from cortex.ops.client import responses
 from cortex.server.node_file import NodeAddress
@@ -29,6 +31,22 @@ ANCHORED_SECONDS = 0.4
 _WAITING_SHARE = 0.75
 
 
+def select_with_private(files: HookFiles, query: HookQuery) -> HookFacts:
+    """Query the configured server, and rank its facts together with the private ones."""
+    with files.read_private() as private:
+        raw_scores = query.prompt is not None and private is not None
+    is_sent = partial(holds_projects, files.settings) if files.settings.is_connection else None
+    sent = structs.replace(query, without_tag=None, raw_scores=raw_scores, named=files.list_server_ids(query, is_sent))
+    remote = select_shared_facts(files.settings, sent)
+    return structs.replace(files.select_facts(query, remote), corrections=remote.corrections)
+
+
+def ask_local_server(local: NodeAddress, files: HookFiles, query: HookQuery) -> HookFacts:
+    """Query the server that has this machine's databases open. Raises a CortexError if the request fails."""
+    response = _send(files.settings, local, query.project, "hook-facts", query, LOCAL_NODE_SECONDS)
+    return _read_response(files.settings, local.url, response, HookFacts)
+
+
 def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
     """Query the configured server. If that fails, return no facts, and record the outage for the hook's reply."""
     run = events.RUN.get()
@@ -39,7 +57,7 @@ def select_shared_facts(settings: Settings, query: HookQuery) -> HookFacts:
     if run.outage is None:
         is_optional = _is_optional(settings, query)
         try:
-            selected = select_facts(settings, query, None)
+            selected = select_facts(settings, query)
         except CortexError as error:
             if is_optional:
                 raise
@@ -62,9 +80,9 @@ def _omit_other_projects(settings: Settings, query: HookQuery) -> HookQuery:
     return structs.replace(query, without_documents=documents, former_projects=former)
 
 
-def select_facts(settings: Settings, query: HookQuery, local: NodeAddress | None) -> HookFacts:
-    """Query the `local` server, or else the configured one. Raises a CortexError if the request fails."""
-    return _post(settings, local, query.project, "hook-facts", query, HookFacts)
+def select_facts(settings: Settings, query: HookQuery) -> HookFacts:
+    """Query the configured server. Raises a CortexError if the request fails."""
+    return _post(settings, query.project, "hook-facts", query, HookFacts)
 
 
 class _ReviewQuery(msgspec.Struct):
@@ -76,7 +94,7 @@ class _ReviewCount(msgspec.Struct):
 
 
 def count_review(settings: Settings, project: str) -> int:
-    return _post(settings, None, project, "review", _ReviewQuery(), _ReviewCount).pending
+    return _post(settings, project, "review", _ReviewQuery(), _ReviewCount).pending
 
 
 def _is_optional(settings: Settings, body: object) -> bool:
@@ -86,10 +104,7 @@ def _is_optional(settings: Settings, body: object) -> bool:
     return isinstance(body, _ReviewQuery)
 
 
-def _post[T](settings: Settings, local: NodeAddress | None, project: str, route: str, body: object, kind: type[T]) -> T:
-    if local is not None:
-        response = _send(settings, local, project, route, body, LOCAL_NODE_SECONDS)
-        return _read_response(settings, local.url, response, kind)
+def _post[T](settings: Settings, project: str, route: str, body: object, kind: type[T]) -> T:
     assert settings.url is not None, "a server URL is required"
     run = events.RUN.get()
     is_optional = _is_optional(settings, body)

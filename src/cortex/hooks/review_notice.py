@@ -30,7 +30,7 @@ RECOUNT_SECONDS = 3_600
 
 def describe_queue(files: HookFiles, project: str) -> str | None:
     config = files.settings
-    path = settings.home() / "hooks" / "review" / ids.uuid8(config.url or str(config.db))
+    path = settings.home() / "hooks" / "review" / ids.uuid8(config.place.name)
     if 0 < _read_due(path) - time.time() <= MENTION_SECONDS:
         return None
     count = _count_waiting(files, project)

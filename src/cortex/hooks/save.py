@@ -109,15 +109,11 @@ async def index_new_facts(config: Settings, *, for_ms: int) -> None:
     Also create the shared database next to a private one, since commands such as `retract` need it.
     """
     has_private = private_record.has_content(config.private_db)
-    if config.url is None and (has_private or config.db.exists()):
-        app = open_routed_app(config, face="cli", cwd=config.home)
-    elif has_private:
-        app = open_private_app(config, face="cli", cwd=config.home)
-    else:
+    if not (has_private or any(path.exists() for path in config.place.shared_files)):
         return
-    with closing(app):
+    with _open_local(config, config.home) as app:
         contexts = [app.context]
-        if config.url is None and has_private:
+        if has_private and app.context.private.exists():
             contexts.append(await app.context.private.open())
         if has_private:
             await keeping.erase_outdated(contexts[-1])
@@ -199,8 +195,7 @@ async def _save_session(home: Path, config: Settings, session: QueuedSession) ->
 
 async def _settle(config: Settings, session: QueuedSession, transcript: OpenedSession) -> None:
     """Apply a `forget` that ran during the save, and so may have missed what the save stored."""
-    open_app = open_routed_app if config.url is None else open_private_app
-    with closing(open_app(config, face="cli", cwd=config.home)) as app:
+    with _open_local(config, config.home) as app:
         await keeping.settle(app.context, after=transcript.withdrawn.position)
     if config.url is not None:  # its episode may be on the server
         save_queue.enqueue_again(config.home, structs.replace(session, is_rebuild=True))
@@ -273,7 +268,8 @@ async def _erase_episode(memory: _Memory, config: Settings, fact_id: str) -> Non
 
 
 def _name_place(config: Settings) -> str:
-    return str(config.db) if config.url is None or config.is_connection else config.url
+    [name] = config.place.flags.values()
+    return name
 
 
 def _to_instant(time: str | None) -> Instant | None:
@@ -385,21 +381,22 @@ async def _store_or_revise(memory: _Memory, new: StoreFact, known_id: str | None
     return known_id
 
 
+def _open_local(config: Settings, folder: Path) -> closing[App]:
+    """Open this machine's databases. A server's client has only the private one."""
+    if config.place.kind in {"connection", "server"}:
+        return closing(open_private_app(config, face="cli", cwd=folder))
+    return closing(open_routed_app(config, face="cli", cwd=folder))
+
+
 @asynccontextmanager
 async def _open_memory(config: Settings, folder: Path) -> AsyncIterator[_Memory]:
-    if config.is_connection:  # Episodes are private, so the server is not involved.
-        with closing(open_private_app(config, face="cli", cwd=folder)) as private:
-            yield private
-        return
-    if config.url is not None:
+    """Open the memory that has the episodes. Those of a connected project are private."""
+    if config.place.kind == "server":
         async with Client(await _choose_permitted_agent(config, folder), folder) as node:
             yield node
-        return
-    app = open_routed_app(config, face="cli", cwd=folder)
-    try:
-        yield app
-    finally:
-        app.close()
+    else:
+        with _open_local(config, folder) as app:
+            yield app
 
 
 async def _choose_permitted_agent(config: Settings, folder: Path) -> Settings:

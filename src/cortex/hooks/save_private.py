@@ -1,7 +1,7 @@
 """Saving to the private database: lessons, rules, candidates, conversations and the clients' notes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -216,8 +216,5 @@ async def _check_shares(config: Settings, ctx: Context) -> None:
 
 @asynccontextmanager
 async def _open(config: Settings) -> AsyncIterator[Context]:
-    app = open_private_app(config, face="cli", cwd=config.home)
-    try:
+    with closing(open_private_app(config, face="cli", cwd=config.home)) as app:
         yield app.context
-    finally:
-        app.close()

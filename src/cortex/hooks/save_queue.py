@@ -180,9 +180,9 @@ def count_stuck_rules(home: Path) -> int:
 
 
 def start_saving(home: Path) -> None:
-    from cortex.hooks.background import save  # not needed after most turns, and slow to import
+    from cortex.hooks import background  # not needed after most turns, and slow to import
 
-    save(home)
+    background.start_command(home, "hook", "--waiting", "--unless-busy")
 
 
 def enqueue(home: Path, event: Event, flags: dict[str, str], *, always: bool) -> bool:
@@ -237,10 +237,10 @@ def resolve_flags(event: Event, flags: dict[str, str]) -> dict[str, str]:
         config = load_settings(flags, event.folder)
     except CortexError:
         return {**flags, "agent": agent}  # the saving process gets the same error and logs it
-    # An entry never names a connection's server. Its project may be bound elsewhere by the time that it is saved.
-    memory = {"db": str(config.db)} if config.url is None or config.is_connection else {"url": config.url}
     attended = {} if config.attended == "auto" else {"attended": config.attended}
-    return {**memory, **attended, "project": locate_project(config, event.folder).name, "agent": config.agent or agent}
+    project = locate_project(config, event.folder).name
+    # The flags never name a connection's server. The project may be bound elsewhere by the time that it is saved.
+    return {**config.place.flags, **attended, "project": project, "agent": config.agent or agent}
 
 
 def list_queued_paths(home: Path) -> set[Path]:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from cortex.base import ids
 from cortex.documents.stored.team import TEAM_FOLDER
-from cortex.errors import Forbidden, Unavailable
+from cortex.errors import Unavailable
 from cortex.hooks import folders
 from cortex.settings import Settings, known_folders, project_detection
 
@@ -43,16 +43,8 @@ def list_offers(settings: Settings, folder: Path) -> list[str]:
     return []
 
 
-def list_weekly_offers(flags: dict[str, str], folder: Path) -> list[str]:
+def list_weekly_offers(settings: Settings, folder: Path) -> list[str]:
     """Return the notice at most once a week for each clone."""
-    if not _has_team_files(folder):
-        return []
-    from cortex.hooks import events  # `status` does not need it
-
-    try:
-        settings = events.load_settings(flags, folder)
-    except Forbidden:  # the briefing explains this
-        return []
     if not (offers := list_offers(settings, folder)):
         return []
     record = settings.home / "hooks" / "team-offers" / ids.uuid8(ascii(str(find_main_root(folder))))

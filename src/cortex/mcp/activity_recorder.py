@@ -12,6 +12,7 @@ from cortex.base import times, token_count
 from cortex.base.anchors import CodeFact, SessionChange
 from cortex.base.request_base import get_project
 from cortex.errors import CortexError
+from cortex.mcp.client_folder import bind_project
 from cortex.mcp.connection import McpConnection
 from cortex.memory.model import (
     ChainFact,
@@ -83,12 +84,10 @@ class ActivityRecorder:
 
     def _choose_record(self, caller: Caller, request: Struct) -> ActivityRecord:
         """Use the record of the server that answered, as hooks do. Its ids are looked up only there."""
-        if not (caller.grant.is_owner and self._settings.has_connections):
-            return self._record
-        from cortex.settings.connections import bind_settings  # most machines have no connection
-
         with suppress(CortexError):  # requests report a damaged list of connections
-            return ActivityRecord.locate(bind_settings(self._settings, get_project(request) or caller.project))
+            bound = bind_project(self._settings, get_project(request) or caller.project, is_owner=caller.grant.is_owner)
+            if bound is not self._settings:
+                return ActivityRecord.locate(bound)
         return self._record
 
     def add_reply(

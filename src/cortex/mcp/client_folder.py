@@ -1,4 +1,4 @@
-"""The client's working directory, according to the MCP server's environment."""
+"""The client's working directory, according to the MCP server's environment, and the server of a client's project."""
 
 import os
 from collections.abc import Mapping
@@ -32,3 +32,12 @@ def is_team_folder(settings: Settings) -> bool:
         return find_connection(settings, get_default_project(settings, find_client_folder(os.environ))) is not None
     except CortexError:  # the first call reports it
         return False
+
+
+def bind_project(settings: Settings, project: str, *, is_owner: bool) -> Settings:
+    """Return the settings that reach a project for a caller. Only the owner's requests use the connections."""
+    if not (is_owner and settings.has_connections):
+        return settings
+    from cortex.settings.connections import bind_settings  # most machines have no connections
+
+    return bind_settings(settings, project)

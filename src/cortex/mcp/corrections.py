@@ -14,6 +14,7 @@ from cortex.base.ids import to_hex
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx
 from cortex.errors import CortexError
+from cortex.mcp.client_folder import bind_project
 from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.reader import Reader
 from cortex.memory.gate.sources import FactSource
@@ -112,11 +113,7 @@ class FactWatch:
         return {ref.project for ref in self._received.values()}
 
     def _find_server(self, ctx: Context, project: str) -> str | None:
-        if not (ctx.caller.grant.is_owner and self._settings.has_connections):
-            return self._settings.url
-        from cortex.settings.connections import bind_settings  # most machines have no connection
-
-        return bind_settings(self._settings, project).url
+        return bind_project(self._settings, project, is_owner=ctx.caller.grant.is_owner).url
 
     async def _check(self, ctx: Context, url: str | None) -> bool:
         """Collect the corrections of one server, or of this machine. Return whether these are all. Never raises."""

@@ -174,11 +174,6 @@ def encode_refusal(problem: str) -> bytes:
     return encode_reply(None, error={"code": _INVALID_REQUEST, "message": problem})
 
 
-def read_client_name(line: bytes) -> str | None:
-    request = read_request(line)
-    return str(request["params"]["clientInfo"]["name"]) if _is_initialize(request) else None
-
-
 def is_initialized(line: bytes) -> bool:
     message = read_request(line)
     return isinstance(message, dict) and message.get("method") == "notifications/initialized" and "id" not in message

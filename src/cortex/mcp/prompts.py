@@ -1,6 +1,6 @@
 """The prompts that a user can pick in a client: a briefing, a review of disputed facts, learning and checking."""
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -136,7 +136,12 @@ async def _write_learn(session: ClientSession, calling: Calling, _arguments: dic
 
 
 async def _write_check(session: ClientSession, calling: Calling, _arguments: dict[str, str]) -> str:
-    return _compose_check_text(build_python_command("-m", "cortex"), await _locate_memory(session, calling))
+    command = build_python_command("-m", "cortex", "check")
+    settings = await _locate_memory(session, calling)
+    return _TEXT.format(
+        print_command=format_command([*command, "--print"], settings),
+        apply_command=format_command([*command, "--apply", "-"], settings),
+    )
 
 
 async def _locate_memory(session: ClientSession, calling: Calling) -> dict[str, str]:
@@ -205,10 +210,3 @@ _PROMPTS = {
 
 
 # The text of the `check` prompt. It names the commands to run, and contains no fact.
-
-
-def _compose_check_text(program: Sequence[str], settings: Mapping[str, str]) -> str:
-    return _TEXT.format(
-        print_command=format_command([*program, "check", "--print"], settings),
-        apply_command=format_command([*program, "check", "--apply", "-"], settings),
-    )
