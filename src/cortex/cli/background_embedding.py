@@ -34,8 +34,7 @@ def start(settings: Settings) -> str:
     from cortex.base.system.python_command import build_python_command
 
     environ = {**ENVIRON, "CORTEX_HOME": str(settings.home)}
-    if settings.url is None:
-        environ["CORTEX_DB"] = str(settings.db)
+    environ |= {f"CORTEX_{name.upper()}": value for name, value in settings.place.flags.items()}
     try:
         with _locate_lock(settings.home).open("ab") as file:
             file.truncate(1)  # rewriting the file would empty it for a moment, and stop a running process

@@ -20,7 +20,7 @@ from cortex.base.plurals import format_count
 from cortex.base.system.invocation import get_current_folder
 from cortex.cli import exit_codes, terminal
 from cortex.cli.click_classes import Globals
-from cortex.cli.load_settings import load
+from cortex.cli.load_settings import load_for_connections
 from cortex.cli.progress import show_progress
 from cortex.cli.run import call_operation, follow_project
 from cortex.cli.terminal import open_browser
@@ -29,7 +29,7 @@ from cortex.client.connecting.authorization import Authorization
 from cortex.client.connecting.upload import ConnectedFact, ProjectReport
 from cortex.client.history.notices import announce_history
 from cortex.client.history.record import ServerHistory, format_key
-from cortex.errors import Conflict, CortexError, Forbidden, Invalid, Unauthenticated
+from cortex.errors import CortexError, Forbidden, Invalid, Unauthenticated
 from cortex.memory.ops.facts.read import ListFacts
 from cortex.ops.client.recent_writes import COPY_DAYS
 from cortex.settings import Loaded, Settings, get_default_project, resolve
@@ -74,7 +74,7 @@ class ConnectOptions(Struct, frozen=True):
 
 
 def connect(options: Globals, request: ConnectOptions) -> int:
-    loaded = _load_local(options)
+    loaded = load_for_connections(options)
     url = _parse_url(request.url or _suggest_command(loaded.settings))
     settings = ignore_connections(loaded.settings)
     patterns = _parse_patterns(settings, request.projects)
@@ -166,7 +166,7 @@ def _describe_admin_scope(connection: Connection) -> Iterator[str]:
 
 
 def disconnect(options: Globals, projects: tuple[str, ...]) -> int:
-    settings = ignore_connections(_load_local(options).settings)
+    settings = ignore_connections(load_for_connections(options).settings)
     notes: list[str] = []
     problems: list[str] = []
     removed = asyncio.run(binding.disconnect_projects(settings, _parse_patterns(settings, projects), notes, problems))
@@ -194,18 +194,6 @@ def _describe_renames(removed: Connection, aliases: dict[str, str]) -> Iterator[
                 "and your earlier facts the old one; once both names are disconnected, "
                 f"run `cortex project rename {shlex.join((new, old))} --join`, or swap the names to keep the new one"
             )
-
-
-def _load_local(options: Globals) -> Loaded:
-    if "db" in options.flags:
-        raise Invalid("connections do not apply to a database that is named with --db", "omit --db")
-    loaded = load(options)
-    if loaded.settings.url is not None:
-        raise Conflict(
-            f"connections do not apply: {loaded.origins['url']} sends all projects to {loaded.settings.url}",
-            "unset CORTEX_URL, or run `cortex config set url --unset`",
-        )
-    return loaded
 
 
 def _suggest_command(settings: Settings) -> NoReturn:

@@ -9,7 +9,7 @@ from msgspec import structs
 from cortex import settings
 from cortex.cli import terminal
 from cortex.cli.click_classes import CommandLine, DeclaredPlace, Globals
-from cortex.errors import Forbidden, Invalid
+from cortex.errors import Conflict, Forbidden, Invalid
 
 
 def load(
@@ -51,6 +51,19 @@ def load(
         require_file(loaded)
     terminal.note(f"warning: {terminal.one_line(warning)}" for warning in loaded.warnings)
     name_targets(loaded.settings, operation)
+    return loaded
+
+
+def load_for_connections(options: Globals) -> settings.Loaded:
+    """Load the settings. Raise an error if they name a database or a server, to which no connection applies."""
+    if "db" in options.flags:
+        raise Invalid("connections do not apply to a database that is named with --db", "omit --db")
+    loaded = load(options)
+    if loaded.settings.url is not None:
+        raise Conflict(
+            f"connections do not apply: {loaded.origins['url']} sends all projects to {loaded.settings.url}",
+            "unset CORTEX_URL, or run `cortex config set url --unset`",
+        )
     return loaded
 
 

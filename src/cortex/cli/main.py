@@ -48,28 +48,29 @@ def _run(argv: list[str]) -> int:
     # Extra commands skip importing the operations, because `mcp start` must respond within a fraction of a second.
     match = None if COMPLETION_VARIABLE in os.environ else match_extra_command(argv, EXTRAS)
     if match is not None:
-        extra, rest = match
-        return _invoke(extra.load(), f"cortex {extra.words}", rest)
-    from cortex.cli.command_tree import build_root
+        extra, words = match
+        command = extra.load()
+        name = f"cortex {extra.words}"
+    else:
+        from cortex.cli.command_tree import build_root
 
+        command = build_root()
+        name = "cortex"
+        words = argv or ["--help"]
     if instruction := os.environ.get(COMPLETION_VARIABLE):
-        return shell_complete(build_root(), {"obj": _complete_value}, "cortex", COMPLETION_VARIABLE, instruction)
-    return _invoke(build_root(), "cortex", argv or ["--help"])
+        return shell_complete(command, {"obj": _complete_value}, name, COMPLETION_VARIABLE, instruction)
+    try:
+        with command.make_context(name, list(words)) as ctx:
+            code = command.invoke(ctx)
+    except click.exceptions.Exit as ended:  # raised by `--help` and `--version`
+        return ended.exit_code
+    return code if isinstance(code, int) else exit_codes.DONE
 
 
 def _complete_value(ctx: click.Context, kind: str, incomplete: str) -> list[CompletionItem]:
     from cortex.cli.completed_values import list_completions  # completing a command's name needs no database
 
     return list_completions(ctx, kind, incomplete)
-
-
-def _invoke(command: click.Command, name: str, argv: list[str]) -> int:
-    try:
-        with command.make_context(name, list(argv)) as ctx:
-            code = command.invoke(ctx)
-    except click.exceptions.Exit as ended:  # raised by `--help` and `--version`
-        return ended.exit_code
-    return code if isinstance(code, int) else exit_codes.DONE
 
 
 def _report_error(error: exit_codes.ErrorText, *, as_json: bool) -> int:

@@ -21,7 +21,7 @@ _HEADINGS = re.compile(r"(.*):\n\n|(.*?): ")
 
 def describe_known_facts(settings: Settings, briefing: Briefing, project: str) -> list[str]:
     """Return a line for each client on this machine that has some of the facts. Clients with the same share a line."""
-    place = document_naming.build_naming_context(get_current_folder(), project, shared=settings.url is not None)
+    place = document_naming.build_place_naming(settings, get_current_folder(), project)
     words = {word.rstrip(";.") for note in briefing.notes for word in note.split()}
     titles: dict[str, list[str]] = {}
     for client in find_clients(MachinePaths(place.home, place.root or place.folder, ENVIRON, sys.platform)):

@@ -122,7 +122,7 @@ def follow_clone(settings: Settings, remote_name: str | None, *, as_json: bool, 
         except NotFound:  # the agreed remote is gone
             remote = clone.choose_remote(git, remote_name)
         branch = clone.find_default_branch(git, remote)
-    if settings.url is None and not settings.db.exists():
+    if not settings.place.exists():
         call_operation(settings, InitNode())
     root = team_offer.find_main_root(git.root)
     source = FollowedSource(

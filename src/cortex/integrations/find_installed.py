@@ -289,7 +289,7 @@ def _parse_command(
     environment = _filter_inherited_variables(machine) | environment
     config = settings.load(flags=flags, environ=environment, cwd=machine.project)
     others = {name: value for name, value in environment.items() if not name.startswith("CORTEX_")}
-    return TestableCommand((*program, *arguments), others, config.url or str(config.db))
+    return TestableCommand((*program, *arguments), others, config.place.name)
 
 
 def _extract_program(words: list[str]) -> list[str]:

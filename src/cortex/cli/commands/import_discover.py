@@ -320,7 +320,7 @@ def _import_discovered(
         with _choose_database(settings, dry_run=dry_run, is_private=similar[0].is_private) as target:
             for batch in batched(similar, limits.IMPORT_FILES_MAX):
                 files += _import_batch(target, batch, all_skipped, naming, dry_run=dry_run, allow_secret=allow_secret)
-    if settings.url is not None or settings.db.exists():
+    if settings.place.exists():
         for project in dict.fromkeys((naming.project, project_detection.USER)):
             in_project = structs.replace(naming, project=project)
             files += _end_missing_documents(settings, skipped, in_project, followed, dry_run=dry_run)
@@ -366,7 +366,7 @@ def _get_batch_key(file: Discovered) -> tuple[bool, str, bool, str]:
 @contextmanager
 def _choose_database(settings: Settings, *, dry_run: bool, is_private: bool) -> Iterator[Settings]:
     """Yield the settings to import with. A preview uses a temporary database if none exists yet."""
-    exists = settings.url is not None or settings.db.exists()
+    exists = settings.place.exists()
     if exists and is_private:
         exists = settings.private_db.exists() or private_record.find_loss(settings) is not None
     if exists or not dry_run:

@@ -99,7 +99,9 @@ class DiscoveredSources:
             if is_export(SourceFile(path=str(each.path), shown="", name="", format=each.format), ImportFiles(paths=[]))
         ]
         shared = [each for each in own if not each.is_private]
-        held = exports + (asyncio.run(self._find_private(shared)) if shared and _has_memory(self._settings) else [])
+        held = list(exports)
+        if shared and self._settings.place.exists():
+            held += asyncio.run(self._find_private(shared))
         return held + (asyncio.run(self._find_outdated(shared)) if shared and self._is_shared else [])
 
     def may_end(self, path: Path, *, is_private: bool) -> bool:
@@ -178,7 +180,7 @@ class DiscoveredSources:
             async with open_access(self._settings, self._naming.folder) as access:
                 return await question(access, starting.locate_in_main(source))
 
-        return self._own is not None and _has_memory(self._settings) and asyncio.run(ask(self._own))
+        return self._own is not None and self._settings.place.exists() and asyncio.run(ask(self._own))
 
     async def _find_private(self, own: Sequence[Discovered]) -> list[SkippedFile]:
         async with open_access(self._settings, self._naming.folder) as access:
@@ -211,13 +213,9 @@ class DiscoveredSources:
             settings = bind_settings(self._settings, source.project)
             if source is self._own and self._is_imported:
                 count += 1
-            elif _has_memory(settings):
+            elif settings.place.exists():
                 with suppress(Forbidden):  # the import has reported that this API key cannot write to the project
                     async with open_access(settings, self._naming.folder) as access:
                         await starting.follow_source(access, source)
                     count += 1
         return count
-
-
-def _has_memory(settings: Settings) -> bool:
-    return settings.url is not None or settings.db.exists()

@@ -10,7 +10,7 @@ from cortex.cli.commands.import_discover import PREVIEW_LINES_MAX, ask_to_leave_
 from cortex.cli.commands.import_leftovers import shorten_path
 from cortex.cli.commands.install_findings import Findings
 from cortex.cli.commands.install_parts import PARTS, Part
-from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations, list_warnings
+from cortex.cli.commands.install_plan import Choices, Plan, describe_destinations, list_fact_recipients, list_warnings
 from cortex.cli.commands.install_results import wrap_text
 from cortex.integrations import config_paths
 from cortex.integrations.installation import has_server_entry
@@ -48,7 +48,7 @@ class Consent:
         self.was_asked = True
         proposed = self.propose(plans, are_named=are_named)
         terminal.note(self._format_screen(plans, proposed))
-        is_local = not any(any(install_parts.list_fact_recipients(plan.settings)) for plan in plans)
+        is_local = not any(any(list_fact_recipients(plan.settings)) for plan in plans)
         answer = terminal.choose("Set up Cortex?", default=is_local, other="choose parts")
         if answer == "no":
             return []
@@ -162,7 +162,7 @@ def format_consequences(plans: list[Plan]) -> Iterator[str]:
     for warning in dict.fromkeys(warning for plan in plans for warning in list_warnings(plan)):
         yield from wrap_text(warning)
     plan = plans[0]
-    if plan.settings.url or plan.connections or any(install_parts.list_fact_recipients(plan.settings)):
+    if plan.connections or any(list_fact_recipients(plan.settings)):
         sentences = list(describe_destinations(plan))
     else:
         folder = shorten_path(str(plan.settings.db.parent))

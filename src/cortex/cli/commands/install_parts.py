@@ -4,16 +4,19 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from cortex.base.system.invocation import get_current_folder
-from cortex.base.urls import is_loopback_url
-from cortex.cli.commands.install_plan import Plan, can_allow_tools, can_keep_conversations, keeps_outcomes_private
+from cortex.cli.commands.install_plan import (
+    Plan,
+    can_allow_tools,
+    can_keep_conversations,
+    list_embedder,
+    list_fact_recipients,
+    list_hook_recipients,
+)
 from cortex.errors import Unavailable
 from cortex.integrations import file_backup
-from cortex.memory.projects.project_location import locate_project
 from cortex.sessions.activity.installed import INSTALL_RECORDS_FOLDER
 from cortex.sessions.kept import turns
 from cortex.settings import Settings
-from cortex.settings.connections import bind_settings
 
 # The name under which a decision about a whole client is recorded.
 CLIENT = "client"
@@ -39,30 +42,6 @@ class Part(NamedTuple):
         return getattr(plan.choices, self.name) is None and not self.is_on(plan) and self.is_possible(plan)
 
 
-def _list_embedder(settings: Settings) -> Iterator[str]:
-    if settings.embedder_kind == "http" and settings.embedder_url and not is_loopback_url(settings.embedder_url):
-        yield "your HTTP embedder"
-
-
-def list_fact_recipients(settings: Settings) -> Iterator[str]:
-    """Name the other machines that get the text of the current project's facts."""
-    if url := bind_settings(settings, locate_project(settings, get_current_folder()).name).url:
-        yield f"the server at {url}"
-    if settings.has_hub_file or settings.hub_url:
-        yield "your hub"
-    yield from _list_embedder(settings)
-
-
-def _list_hook_recipients(settings: Settings) -> Iterator[str]:
-    if settings.url is not None:
-        yield f"the server at {settings.url}"
-    elif settings.has_connections:
-        yield "the servers of your connected projects"
-    if (settings.has_hub_file or settings.hub_url) and not keeps_outcomes_private(settings):
-        yield "your hub"
-    yield from _list_embedder(settings)
-
-
 PARTS = (
     Part(
         "hooks",
@@ -70,7 +49,7 @@ PARTS = (
         "add hooks that brief each session, and save its summary and the rules that you state",
         lambda plan: plan.hooks,
         lambda plan: plan.host.hooks is not None,
-        _list_hook_recipients,
+        list_hook_recipients,
         sent_text="prompts or summaries",
     ),
     Part(
@@ -110,7 +89,7 @@ PARTS = (
         "share the notes that Claude Code and Codex keep for themselves with your other clients",
         lambda plan: plan.launch.follow_memory,
         lambda plan: plan.launch.keep,
-        _list_embedder,
+        list_embedder,
     ),
 )
 

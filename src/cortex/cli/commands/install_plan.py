@@ -10,6 +10,7 @@ from msgspec import Struct
 
 from cortex import settings
 from cortex.base.system.invocation import get_current_folder
+from cortex.base.urls import is_loopback_url
 from cortex.cli import terminal
 from cortex.cli.commands.install_results import PlanItem
 from cortex.cli.run import print_result
@@ -38,7 +39,7 @@ from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.kept import turns
 from cortex.sessions.transcripts.clients import ADAPTERS
 from cortex.settings import Settings, known_folders
-from cortex.settings.connections import Connection, list_connections
+from cortex.settings.connections import Connection, bind_settings, list_connections
 
 _OFF_VALUES: dict[type, str] = {bool: "false", list: "[]", dict: "{}"}
 _OTHER_PROJECTS = "To keep a project's existing sessions too, run this command again in that project."
@@ -421,6 +422,30 @@ def describe_destinations(plan: Plan) -> Iterator[str]:
     else:
         yield f"{facts} go to {plan.settings.db}."
         yield "They are shared only if you connect a project, or serve or sync that file."
+
+
+def list_embedder(settings: Settings) -> Iterator[str]:
+    if settings.embedder_kind == "http" and settings.embedder_url and not is_loopback_url(settings.embedder_url):
+        yield "your HTTP embedder"
+
+
+def list_fact_recipients(settings: Settings) -> Iterator[str]:
+    """Name the other machines that get the text of the current project's facts."""
+    if url := bind_settings(settings, locate_project(settings, get_current_folder()).name).url:
+        yield f"the server at {url}"
+    if settings.has_hub_file or settings.hub_url:
+        yield "your hub"
+    yield from list_embedder(settings)
+
+
+def list_hook_recipients(settings: Settings) -> Iterator[str]:
+    if settings.url is not None:
+        yield f"the server at {settings.url}"
+    elif settings.has_connections:
+        yield "the servers of your connected projects"
+    if (settings.has_hub_file or settings.hub_url) and not keeps_outcomes_private(settings):
+        yield "your hub"
+    yield from list_embedder(settings)
 
 
 def keeps_outcomes_private(client_settings: Settings) -> bool:

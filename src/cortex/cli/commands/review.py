@@ -74,7 +74,7 @@ def review(
         return print_result(call_operation(settings, decision), as_json=options.json)
     request = cast("ListReview", decode(listing.list_queue, selection))
     follow_project(settings)
-    if request.project and settings.has_connections:
+    if request.project:
         settings = _enter_project(ctx, settings, request.project)
     if action is not None:
         outcome = _decide_kinds(settings, request, action, yes=yes)
