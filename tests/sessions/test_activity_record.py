@@ -13,8 +13,9 @@ from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.permissions import Permissions
 from cortex.sessions.activity import record as records
 from cortex.sessions.activity.client_names import KNOWN_CLIENTS
-from cortex.sessions.activity.events import FactRef, RecordedEvent, join_sessions, make_fact_ref
+from cortex.sessions.activity.events import FactRef, RecordedEvent, make_fact_ref
 from cortex.sessions.activity.installed import CLIENT_BY_FILE
+from cortex.sessions.activity.joining import join_sessions
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.activity.shown import has_complete_record
 from cortex.sessions.ops.activity.model import ListActivity

@@ -16,7 +16,7 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.system.files import sync_folder
 from cortex.db import backup, migrate
 from cortex.db.connect import Tx, connect, is_writable, query_value, refuse_taken_over
-from cortex.db.migrate import is_cortex4
+from cortex.db.cortex4_file import is_cortex4
 from cortex.db.sqlite_errors import translate
 from cortex.documents.formats.cortex4 import facts as cortex4_facts
 from cortex.documents.imports.import_request import ImportFiles, ImportReport

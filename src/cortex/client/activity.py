@@ -11,7 +11,7 @@ from cortex.base.system.machine import build_local_agent_name
 from cortex.memory.gate.project_access import EVERYWHERE
 from cortex.memory.ops.facts.read import ShowFact
 from cortex.ops.permissions import EVERYTHING
-from cortex.sessions.activity.events import IDLE_SECONDS, JoinedSession
+from cortex.sessions.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.ops.activity import deliveries, sessions
 from cortex.sessions.ops.activity.clients import list_clients, sort_clients

@@ -10,6 +10,7 @@ import apsw
 
 from cortex.base.times import now
 from cortex.db.connect import APPLICATION_ID, Tx, query_integer, query_value
+from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.errors import Corrupt, Invalid, Unavailable
 
 _FOLDER = Path(__file__).with_name("migrations")  # `importlib.resources` is slow to import
@@ -109,19 +110,3 @@ def _serialize_schema(migrations: tuple[Migration, ...]) -> bytes:
 def read_version(tx: Tx) -> int:
     """Return the number of the last applied migration, or 0 for an empty database."""
     return query_integer(tx, "PRAGMA user_version")
-
-
-def is_cortex4(tx: Tx) -> bool:
-    columns = "SELECT count(*) FROM pragma_table_info('facts') WHERE name IN ('id', 'content', 'fact_type')"
-    return query_integer(tx, "PRAGMA application_id") != APPLICATION_ID and query_integer(tx, columns) == 3
-
-
-def make_migration_error(path: str) -> Invalid:
-    """Build the error for a CORTEX 4 database. The message repeats the command because logs omit hints."""
-    import shlex  # every hook imports this module
-
-    return Invalid(
-        f"{path} is a CORTEX 4 database and needs `cortex migrate`",
-        f"`cortex migrate --db {shlex.quote(path)}` converts its facts, agents and votes, and keeps a copy",
-        reason="unreadable_database",
-    )

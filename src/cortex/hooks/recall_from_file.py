@@ -11,7 +11,7 @@ from cortex.base import times
 from cortex.base.system.files import stat_or_none
 from cortex.base.user_projects import is_user_project
 from cortex.db.connect import Tx, connect_reader, query_value
-from cortex.db.migrate import is_cortex4, make_migration_error
+from cortex.db.cortex4_file import is_cortex4, make_migration_error
 from cortex.db.sqlite_errors import translate
 from cortex.errors import CortexError
 from cortex.memory.gate.audience import OWNER

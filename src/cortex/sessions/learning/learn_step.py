@@ -17,7 +17,8 @@ from cortex.memory.ops.facts.write import NewFact, decide
 from cortex.memory.search.word_stems import extract_stems
 from cortex.memory.state_records import FACT_ORIGINS, USER_REPEATS, FactOrigin, ReadTurn, UserRepeat
 from cortex.memory.statements.identity import identify_statement
-from cortex.sessions.activity.events import digest_session, join_sessions
+from cortex.sessions.activity.events import digest_session
+from cortex.sessions.activity.joining import join_sessions
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.kept import captured
 from cortex.sessions.kept.turn_links import TurnLink

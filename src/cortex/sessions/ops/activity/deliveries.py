@@ -15,7 +15,8 @@ from cortex.memory.ops.facts.read import ListFacts, ShowFact
 from cortex.memory.state_records import DEVICES
 from cortex.ops.context import Context
 from cortex.ops.permissions import Permissions
-from cortex.sessions.activity.events import JoinedSession, RecordedEvent
+from cortex.sessions.activity.events import RecordedEvent
+from cortex.sessions.activity.joining import JoinedSession
 from cortex.sessions.activity.record import EVERYONE, REPEAT_SECONDS, ActivityRecord, decode_lines, find_first_kept_time
 from cortex.sessions.ops.activity import sessions
 from cortex.sessions.ops.activity.model import ROWS_MAX, Activity, FactDelivery, FactReach, ListActivity

@@ -16,7 +16,7 @@ from cortex.memory.projects import projects
 from cortex.memory.versions import replacements, slots
 from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Operation, Private, Remote, Terminal, operation
-from cortex.sessions.activity.events import JoinedSession
+from cortex.sessions.activity.joining import JoinedSession
 from cortex.sessions.activity.record import ActivityRecord
 from cortex.sessions.ops.activity import deliveries, sessions
 from cortex.sessions.ops.activity.clients import list_clients, sort_clients

@@ -9,7 +9,8 @@ from msgspec import structs
 from cortex.errors import NotFound, Unavailable
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.ops.agent_names import find_holder_name
-from cortex.sessions.activity.events import FactRef, JoinedSession, RecordedEvent, join_sessions, name_hook_session
+from cortex.sessions.activity.events import FactRef, RecordedEvent, name_hook_session
+from cortex.sessions.activity.joining import JoinedSession, join_sessions
 from cortex.sessions.activity.record import KEEP_DAYS, ActivityRecord
 from cortex.sessions.kept import kept_sessions, recent_sessions
 from cortex.sessions.ops.activity.model import (

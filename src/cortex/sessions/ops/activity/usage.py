@@ -18,7 +18,8 @@ from cortex.memory.ops.facts.browse import declare_listing
 from cortex.memory.ops.facts.read import ListFacts
 from cortex.ops.context import Context
 from cortex.sessions.activity.client_names import identify_client
-from cortex.sessions.activity.events import IDLE_SECONDS, JoinedSession, RecordedEvent, name_session
+from cortex.sessions.activity.events import RecordedEvent, name_session
+from cortex.sessions.activity.joining import IDLE_SECONDS, JoinedSession
 from cortex.sessions.kept import kept_sessions
 from cortex.sessions.ops.activity import deliveries, sessions
 from cortex.sessions.ops.activity.clients import sort_clients
