@@ -1,4 +1,4 @@
-"""Text output of a cluster's status, members and join tokens."""
+"""Text output of the commands for clusters, hubs and subscriptions."""
 
 import json
 from collections.abc import Iterator, Sequence
@@ -12,16 +12,16 @@ from cortex.cli.output import plain
 from cortex.cli.output.plain import format_pairs
 from cortex.cli.terminal import Screen, one_line
 from cortex.memory.anchors.stored import summarize_records
-from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
-from cortex.sync.ops.cluster.peer_probes import ClusterCheck, PeerCheck, Rejoined
 from cortex.sync.ops.hub.hub_status import HubStatus, describe_lag, describe_problems
-from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 from cortex.sync.state.cluster import ClusterNode, ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.sync.state.devices import describe_device
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # `cortex status` loads this module, and must not load these
+    from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
+    from cortex.sync.ops.cluster.peer_probes import ClusterCheck, PeerCheck, Rejoined
     from cortex.sync.ops.hub.admit import AdmittedEntries
     from cortex.sync.ops.hub.hub import HubSynced
+    from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 
 _HEADINGS = ("node", "role", "region", "vote lag", "fact lag", "version", "url")
 
