@@ -1,9 +1,7 @@
 """Requests for all projects. They cover this machine and the current project's server, and name the other servers."""
 
-import asyncio
 import itertools
 import shutil
-import tempfile
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
@@ -13,7 +11,6 @@ from pathlib import Path
 from msgspec import Struct, structs
 
 from cortex.base.request_base import Request, Run, get_project_prefix
-from cortex.base.system import files
 from cortex.base.system.invocation import report_target
 from cortex.client.connected.calling import ConnectedCaller, open_caller
 from cortex.client.connected.destinations import find_destination
@@ -23,14 +20,14 @@ from cortex.dispatch.local_backend import LocalBackend
 from cortex.errors import CortexError, Invalid
 from cortex.memory.anchors import gone
 from cortex.memory.ops.erasure.requests import ForgetFacts, ForgetTagged, ForgottenFacts
-from cortex.memory.ops.export.export import ExportFacts, ExportReport
+from cortex.memory.ops.export.export import ExportFacts
 from cortex.memory.ops.facts.audit import AuditFacts
 from cortex.memory.ops.facts.day_counts import CountDays, DayCount, DayCounts
 from cortex.memory.ops.facts.projects import ListProjects, Projects, add_summaries
 from cortex.memory.ops.facts.read import ListFacts
 from cortex.memory.ops.facts.retract_many import RetractedFacts, RetractFacts
 from cortex.memory.ops.facts.selection import SelectedFacts, check_digest, combine_previews
-from cortex.memory.ops.private import listing
+from cortex.memory.ops.private import exporting, listing
 from cortex.memory.ops.review.model import ListReview, UndoReview
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.recall import briefings
@@ -126,7 +123,7 @@ async def _join(ctx: Context, server: ConnectedCaller, request: Request[Struct])
         case CountDays():
             response = _join_days(await local(request), await server.call(request), request.limit)
         case ExportFacts():
-            response = await _export(ctx, local, server.call, request)
+            _, response = await exporting.export_joined(ctx, request, (local, server.call), _copy_pages, _copy_lines)
         case RetractFacts() | ForgetFacts() | ForgetTagged():
             response = await _remove(ctx, server.call, request)
         case _:  # Searches, briefings, audits and reviews read all their sources at once.
@@ -201,37 +198,13 @@ def _join_receipts(first: ForgottenFacts, second: ForgottenFacts) -> ForgottenFa
     )
 
 
-async def _export(ctx: Context, local: Run, remote: Run, request: ExportFacts) -> ExportReport:
-    if request.output is None and ctx.emit is None:
-        raise Invalid("the export has no destination", "pass `output`")
-    part = structs.replace(request, format=request.choose_format())
-    with tempfile.TemporaryDirectory(prefix=".export-", dir=ctx.settings.db.parent) as folder:
-        paths = Path(folder, "local"), Path(folder, "remote")
-        ours = await local(structs.replace(part, output=str(paths[0])))
-        theirs = await remote(structs.replace(part, output=str(paths[1])))
-        path = await asyncio.to_thread(_join_exports, part, paths, ctx.emit)
-    retracted = ours.omitted_retracted + theirs.omitted_retracted
-    return structs.replace(theirs, facts=ours.facts + theirs.facts, path=path, omitted_retracted=retracted)
+def _copy_pages(paths: exporting.Parts, folder: Path) -> None:
+    shutil.copytree(paths[1], folder, dirs_exist_ok=True)
+    for page in paths[0].iterdir():  # The server may have an unconnected project of the same name.
+        shutil.copy(page, folder / (f"{page.stem}.local.md" if (folder / page.name).exists() else page.name))
 
 
-def _join_exports(request: ExportFacts, paths: tuple[Path, Path], emit: Callable[[bytes], None] | None) -> str | None:
-    if request.output is None:
-        assert emit is not None, "`_export` has checked the destination"
-        _copy_lines(request, paths, emit)
-        return None
-    target = Path(request.output)
-    if request.format == "markdown":
-        with files.create_folder(target) as folder:
-            shutil.copytree(paths[1], folder, dirs_exist_ok=True)
-            for page in paths[0].iterdir():  # The server may have an unconnected project of the same name.
-                shutil.copy(page, folder / (f"{page.stem}.local.md" if (folder / page.name).exists() else page.name))
-    else:
-        with files.create_file(target) as file:
-            _copy_lines(request, paths, file.write)
-    return str(target.absolute())
-
-
-def _copy_lines(request: ExportFacts, paths: tuple[Path, Path], write: Callable[[bytes], object]) -> None:
+def _copy_lines(request: ExportFacts, paths: exporting.Parts, write: Callable[[bytes], object]) -> None:
     with paths[0].open("rb") as local, paths[1].open("rb") as remote:
         header = remote.readline() if request.format == "csv" else b""
         if header and header != local.readline():
