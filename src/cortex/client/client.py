@@ -1,7 +1,6 @@
 """The REST client, which runs operations on a server."""
 
 import asyncio
-import contextlib
 import copy
 import secrets
 import time
@@ -10,7 +9,6 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, cast
 from urllib.parse import urlsplit
 
@@ -24,18 +22,16 @@ from cortex.base.progress import Progress, ignore_progress
 from cortex.base.protocol import build_project_header
 from cortex.base.request_base import asks_for_private, get_project
 from cortex.base.system.http_client import open_client, read_body
-from cortex.base.system.invocation import report_target
 from cortex.base.urls import is_loopback_url
 from cortex.base.user_projects import is_user_project
 from cortex.client import headers
 from cortex.client.certificates import load_ssl_context
 from cortex.client.files import Emit, RequestFiles, ResponseFiles
-from cortex.client.server_backend import ServerBackend
+from cortex.client.server_backend import ConnectionBackend, ServerBackend
 from cortex.db.connect import connect_reader
 from cortex.dispatch.catalog import BY_REQUEST
 from cortex.dispatch.invoke import PARTIAL_READ, invoke, prepare_type, require_operation, validate
 from cortex.dispatch.pipeline import run_pipeline
-from cortex.documents import renames
 from cortex.documents.formats.sources.collect import SourceFile
 from cortex.documents.renames import follow_server_renames
 from cortex.documents.watchlist import sources
@@ -49,21 +45,20 @@ from cortex.ops import file_fields
 from cortex.ops.calls import Backend, add_notes
 from cortex.ops.client import http, responses
 from cortex.ops.client.http import HttpCall
-from cortex.ops.client.responses import decode_problem
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.context import Caller, Context
 from cortex.ops.operation import Operation, Request
 from cortex.server.multipart import MultipartWriter
 from cortex.server.request_info import HEADS
 from cortex.settings import Settings, connections, get_default_project, holds_projects
-from cortex.settings.connections import Connection, apply_connection, refuse_unbound
+from cortex.settings.connections import Connection, apply_connection
 from cortex.settings.project_detection import USER, check_name, find_subfolder
 from cortex.trust.ops.people.api_keys import ReadKeyInfo
 from cortex.trust.ops.verification import offline_verifier
 from cortex.trust.ops.votes.ballots import CastVote, CastVotes
 
 if TYPE_CHECKING:
-    from cortex.client.history.witness import Witness
+    from cortex.client.history.witness import CopyKeeper
 
 # A request may take long, provided that the server keeps responding to health checks.
 CLIENT_CONNECT_SECONDS = 10
@@ -114,7 +109,6 @@ class Client:
         settings: Settings,
         cwd: Path | None = None,
         *,
-        same_machine: bool = False,
         face: str = "python",
         project: str | None = None,
         shell_agent: str | None = None,
@@ -130,11 +124,10 @@ class Client:
         self._caller = Caller(
             get_default_actor(settings), face, self._project, folder=folder, subfolder=find_subfolder(folder)
         )
-        # True if this client looks after the machine's private facts, followed files and activity record. A server on
-        # the same database does that itself, and a user's view has none of them.
-        self.has_own_state = not (same_machine or is_user_project(self._project))
-        self._same_machine = same_machine
-        self._is_interactive = face != "python" and not same_machine
+        # True if this client looks after the machine's private facts, followed files and activity record. A user's view
+        # has none of them.
+        self.has_own_state = not is_user_project(self._project)
+        self._is_interactive = face != "python"
         self._private_app: App | None = None
         self._private_inode: int | None = None
         self._opening = asyncio.Lock()
@@ -146,11 +139,7 @@ class Client:
         self._headers: dict[str, str] = {}
         self._sign_in = headers.find_sign_in(settings)
         self.is_for_model = face == "mcp" or bool(shell_agent)
-        self._witness: Witness | None = None
-        if settings.is_connection or settings.is_connecting:
-            from cortex.client.history import witness  # only a connected project needs it
-
-            self._witness = witness.Witness(self)
+        self._backend_type, self._witness = _choose_parts(self)
         is_local = is_loopback_url(self._url)
         secure = self._url.lower().startswith("https:")
         self.warning: str | None = None
@@ -162,8 +151,7 @@ class Client:
             load_ssl_context(settings.url_ca) if secure else None,
             use_proxy=not is_local,
             headers=headers.build_headers(self.sending_settings, self._project, for_model=self.is_for_model)
-            | headers.build_subfolder_header(self._caller.find_subfolder())
-            | (headers.build_folder_header(cwd) if same_machine else {}),
+            | headers.build_subfolder_header(self._caller.find_subfolder()),
             timeout=httpx2.Timeout(CLIENT_WAIT_SECONDS, connect=CLIENT_CONNECT_SECONDS),
             limits=httpx2.Limits(max_connections=CLIENT_CONNECTIONS_MAX),
         )
@@ -195,9 +183,7 @@ class Client:
     async def __aenter__(self) -> Self:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def close(self) -> None:
@@ -228,12 +214,11 @@ class Client:
         checked = validate(operation, request)
         if operation.access.for_user:
             return cast("R", await self.send_request(checked))
-        caller = self._caller
-        if self.has_own_state:
-            caller, checked = await self._resolve_aliases(operation, checked, private)
-        backend = ServerBackend(self, caller, progress, emit, private)
         if not self.has_own_state:
+            backend = self._backend_type(self, self._caller, progress, emit, private)
             return cast("R", await backend.run_shared(operation, checked))
+        caller, checked = await self._resolve_aliases(operation, checked, private)
+        backend = self._backend_type(self, caller, progress, emit, private)
         if isinstance(checked, RenameProject):
             return cast("R", await rename_project(backend, operation, checked))
         run = partial(_run_with_fallback, backend, operation, checked)
@@ -273,10 +258,10 @@ class Client:
         if not (has_private or has_sources or project_aliases.load_server_aliases(self._settings)):
             return
         self._renames_checked = (project, time.monotonic())
-        with contextlib.suppress(CortexError):  # the request that follows reports the fault
+        with suppress(CortexError):  # the request that follows reports the fault
             listed = (await self.send_request(ListProjects(renamed=True))).renames
             own = (private or await self.open_private()) if listed and has_private else None
-            await renames.follow_server_renames(self._settings, own, listed)
+            await follow_server_renames(self._settings, own, listed)
 
     async def open_private(self) -> Context:
         async with self._opening:
@@ -302,9 +287,8 @@ class Client:
         uploads: Sequence[SourceFile] = (),
     ) -> R:
         operation = BY_REQUEST[type(request)]
-        if self._settings.is_connection:  # Routing has chosen the server, but the pipeline's steps make requests too.
-            refuse_unbound(self._settings, {self._project, *filter(None, request.list_projects())})
-            report_target(self._settings, operation)
+        if self._witness is not None:
+            self._witness.check_request(operation, {self._project, *filter(None, request.list_projects())})
         if self._is_interactive and time.monotonic() < _paused_until.get(self._url, 0):
             raise Unavailable(f"{self._host} is not responding", _CHECK_SERVER, reason="outage")
         http_call = http.to_http(operation, request, self._project)
@@ -323,9 +307,9 @@ class Client:
         if not httpx2.codes.is_success(status) and not is_unhealthy:
             raise self._make_response_error(operation, status, body)
         prepare_type(operation.response)
-        result = cast(
-            "R", _localize_verifier_path(responses.decode_result(status, body, operation.response, self._host))
-        )
+        result = cast("R", responses.decode_result(status, body, operation.response, self._host))
+        if hasattr(result, "verifier"):  # the server has sent a path on its own machine
+            result = structs.replace(result, verifier=str(offline_verifier.PATH))
         if request.query_field and http_call.fields.get(request.query_field) != getattr(request, request.query_field):
             result = add_notes(result, [_MASKED_QUERY])
         return result if self._witness is None else await self._witness.observe(request, result)
@@ -352,7 +336,7 @@ class Client:
     async def _wait_until_unresponsive(self, operation: Operation) -> None:
         is_awaited = self._is_interactive and operation.effect == "read" and not operation.serving.slow
         seconds = CLIENT_READ_SILENCE_SECONDS if is_awaited else CLIENT_SILENCE_SECONDS
-        with contextlib.suppress(httpx2.HTTPError):
+        with suppress(httpx2.HTTPError):
             while True:
                 await asyncio.sleep(seconds)
                 await self._http.get(f"{self._url}/health", timeout=seconds)
@@ -361,7 +345,7 @@ class Client:
         error = responses.decode_error(status, body, self._host)
         if isinstance(error, Unauthenticated) and self._settings.key is None:
             return headers.make_missing_key_error(self._host)
-        if type(error) is Unauthenticated and not self._same_machine:  # a bad signature is the request's own fault
+        if type(error) is Unauthenticated:  # a bad signature is the request's own fault
             return headers.make_rejection_error(self._settings, self._host, error.message)
         if error.reason == "unsupported_operation":
             return Unavailable(
@@ -379,13 +363,12 @@ class Client:
         if operation.effect == "write" and http_call.method == "POST":
             headers["idempotency-key"] = secrets.token_hex(16)
         send: Sender = partial(self._send_authorized, partial(self._send_once, http_call), headers)
-        # A health check must report the first failure. So must a local server, as the database itself would.
-        is_final = operation is health or self._same_machine
+        is_final = operation is health  # it must report the first failure
         if not is_final:
             send = _retry_refusals(send)
         is_balanced = any(cookie.name == BALANCER_COOKIE for cookie in self._http.cookies.jar)
         try:
-            if _is_safe_on_any_member(operation):
+            if operation.effect == "read" or operation.request in _APPLIED_ONCE_IN_CLUSTER:
                 return await send_with_retries(send, retry_responses=not is_final)
             if headers and not is_balanced:
                 return await send_with_retries(send, retry_responses=False)
@@ -470,6 +453,18 @@ class Client:
         return Unavailable(f"{self._host} did not respond completely", hint, reason="outage")
 
 
+def _choose_parts(client: Client) -> tuple[type[ServerBackend], CopyKeeper | None]:
+    """Choose what differs between the setting `url`, a connection, and the upload with which `connect` makes one."""
+    settings = client.settings
+    if not (settings.is_connection or settings.is_connecting):
+        return ServerBackend, None
+    from cortex.client.history import witness  # only a connected project needs it
+
+    if settings.is_connection:
+        return ConnectionBackend, witness.Witness(client)
+    return ServerBackend, witness.CopyKeeper(client)
+
+
 def _is_upload(request: httpx2.Request) -> bool:
     is_streamed = "transfer-encoding" in request.headers
     return is_streamed or int(request.headers.get("content-length", 0)) >= responses.UPLOAD_BYTES_MIN
@@ -502,14 +497,6 @@ def _build_request_options(http_call: HttpCall) -> dict[str, Any]:
     return {"params": http.encode_query(http_call.fields)} if http_call.bodiless else {"json": http_call.fields}
 
 
-def _localize_verifier_path(response: Struct) -> Struct:
-    return structs.replace(response, verifier=str(offline_verifier.PATH)) if hasattr(response, "verifier") else response
-
-
-def _is_safe_on_any_member(operation: Operation) -> bool:
-    return operation.effect == "read" or operation.request in _APPLIED_ONCE_IN_CLUSTER
-
-
 async def send_with_retries(send: Sender, *, retry_responses: bool) -> StatusAndBody:
     """Resend after a broken connection, and with `retry_responses` also after a temporary error response."""
     busy_deadline = time.monotonic() + RETRY_BUSY_SECONDS
@@ -535,7 +522,7 @@ def _retry_refusals(send: Sender) -> Sender:
         deadline = time.monotonic() + RETRY_BUSY_SECONDS
         while True:
             status, body = await send()
-            problem = decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
+            problem = responses.decode_problem(body) if status == httpx2.codes.SERVICE_UNAVAILABLE else None
             if problem is None or problem.reason != "overloaded":
                 return status, body
             delay = _choose_delay(status, body, RETRY_PAUSES_SECONDS[0], deadline)
@@ -550,7 +537,7 @@ def _choose_delay(status: int, body: bytes, pause: float, busy_deadline: float) 
     """Return the seconds until the next attempt, or None if the response is final."""
     if status not in _GATEWAY_STATUSES:
         return None
-    problem = decode_problem(body)
+    problem = responses.decode_problem(body)
     if problem is None:
         return pause
     if problem.retry_after_ms is None:

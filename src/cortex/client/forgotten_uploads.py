@@ -37,7 +37,7 @@ async def refuse_files(
     ask: Ask, settings: Settings, request: ImportFiles, project: str, sources: Sequence[SourceFile]
 ) -> dict[str, FileImported]:
     """Return a report, by path, for each file that must not be uploaded."""
-    uploads = read_uploads(settings).get(str(settings.url))
+    uploads = read_uploads(settings).get(settings.place.name)
     databases = {settings.private_db: "private"}
     if uploads is not None and settings.db.exists():  # the project was local before it was connected
         databases[settings.db] = "local"

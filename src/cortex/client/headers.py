@@ -7,7 +7,7 @@ from urllib.parse import quote
 from cortex.base.protocol import build_project_header
 from cortex.base.version import __version__
 from cortex.errors import Unauthenticated
-from cortex.server.request_info import AGENT, FOLDER, FOR_MODEL, HEADS, SUBFOLDER
+from cortex.server.request_info import AGENT, FOR_MODEL, HEADS, SUBFOLDER
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
@@ -44,11 +44,11 @@ def require_credentials(settings: Settings) -> None:
 
 def find_sign_in(settings: Settings) -> SavedSignIn | None:
     """Return the sign-in whose access token must be added to each request, or None for an API key."""
-    if settings.url is None or not _is_signed_in(settings):
+    if not _is_signed_in(settings):
         return None
     from cortex.client.sign_in import SavedSignIn  # a hook with an API key does not need it
 
-    return SavedSignIn(Path(f"{settings.db}.sign-ins/{settings.key!s}"), settings.url, settings.url_ca)
+    return SavedSignIn(Path(f"{settings.db}.sign-ins/{settings.key!s}"), settings.place.name, settings.url_ca)
 
 
 def _is_signed_in(settings: Settings) -> bool:
@@ -57,10 +57,6 @@ def _is_signed_in(settings: Settings) -> bool:
     from cortex.settings.connections import SignInId  # only a connected project needs it
 
     return isinstance(settings.key, SignInId)
-
-
-def build_folder_header(folder: Path | None) -> dict[str, str]:
-    return {FOLDER: quote(bytes((folder or Path()).absolute()))}
 
 
 def build_subfolder_header(subfolder: str) -> dict[str, str]:

@@ -1,6 +1,5 @@
 """Opens the memory for `cortex learn`, whether its shared facts are local or on a server."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager
 from dataclasses import replace
@@ -11,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from cortex.app import App
 from cortex.base.request_base import Run
 from cortex.client.client import Client
-from cortex.client.opening import open_routed_app
+from cortex.client.opening import open_memory
 from cortex.errors import Invalid
 from cortex.memory.projects.project_location import locate_project
 from cortex.sessions.learning import planning, runs
@@ -29,16 +28,8 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def open_target(settings: Settings, folder: Path) -> AsyncIterator[LearnTarget]:
-    settings = unbind_settings(settings)
-    if settings.url is not None:
-        async with Client(settings, folder, face="cli") as client:
-            yield await make_target(client)
-        return
-    app = await asyncio.to_thread(open_routed_app, settings, face="cli", cwd=folder)
-    try:
-        yield await make_target(app)
-    finally:
-        await asyncio.to_thread(app.close)
+    async with open_memory(unbind_settings(settings), folder) as memory:
+        yield await make_target(memory)
 
 
 async def make_target(app: App | Client) -> LearnTarget:
@@ -53,8 +44,7 @@ async def make_target(app: App | Client) -> LearnTarget:
 async def learn_in_view(
     app: OpenMemory, call: Run, user: str, function: Callable[[str], Any] | None
 ) -> UserLearnReport:
-    settings = app.current_context().settings if isinstance(app, App) else app.settings
-    return await learn_from_messages(call, user, choose_application_model(settings, function).ask)
+    return await learn_from_messages(call, user, choose_application_model(app.settings, function).ask)
 
 
 async def learn_with_function(

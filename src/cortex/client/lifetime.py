@@ -29,8 +29,12 @@ from cortex.ops.context import Context
 from cortex.settings import ENVIRONMENT_PREFIX, Settings
 
 if TYPE_CHECKING:
+    from cortex.client.background_learning import ProgramLearner
+    from cortex.client.client import Client
     from cortex.memory.embed.embedder import Embedder
+    from cortex.postgres.store import PostgresStore
 
+    type OpenMemory = App | Client | PostgresStore
 
 TEMPORARY_NAME = ":memory:"
 
@@ -40,14 +44,6 @@ _EMBEDDER_PREFIX = f"{ENVIRONMENT_PREFIX}EMBEDDER_"
 
 # The loaded models, by folder. Loading one takes longer than most tests.
 _models: dict[Path, Embedder] = {}
-
-if TYPE_CHECKING:
-    from cortex.client.background_learning import ProgramLearner
-    from cortex.client.client import Client
-    from cortex.memory.embed.embedder import Embedder
-    from cortex.postgres.store import PostgresStore
-
-    type OpenMemory = App | Client | PostgresStore
 
 # This many synchronous calls run on their callers' threads at once. Further calls share one background loop.
 BLOCKING_LOOPS_MAX = 8
@@ -78,7 +74,6 @@ class MemoryLifetime:
         self._settings: Settings | None = None
         # The app of the process that forked this one. It has no threads here, so it is never used or closed.
         self._parent: OpenMemory | None = None
-        self._parent_postgres: PostgresStore | None = None
         self.app: OpenMemory | None = None
         # The same object as `app`, if that is a PostgreSQL store.
         self.postgres: PostgresStore | None = None
@@ -92,7 +87,6 @@ class MemoryLifetime:
     def enter_process(self) -> None:
         """Start with no threads and no open app, as a new memory or a forked child does."""
         self._parent = self.app or self._parent
-        self._parent_postgres = self.postgres or self._parent_postgres
         self.app = None
         self.postgres = None
         self._changing = threading.RLock()
@@ -201,16 +195,20 @@ class MemoryLifetime:
         self.learner = self.learner or ProgramLearner(self.open, settings, model)
 
     def _open_backend(self, settings: Settings) -> OpenMemory:
-        if settings.postgres_url is not None:
-            return self._open_postgres(settings)
-        return self._open_local(settings) if settings.url is None else self._open_client(settings)
+        match settings.place.kind:
+            case "postgres":
+                return self._open_postgres(settings)
+            case "server" | "connection":
+                return self._open_client(settings)
+        return self._open_local(settings)
 
     def _open_postgres(self, settings: Settings) -> PostgresStore:
         from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
+        from cortex.postgres.store import PostgresStore
 
         embedder = self._embedder
-        if embedder is None and self._parent_postgres is not None:
-            embedder = self._parent_postgres.embedder.local_model
+        if embedder is None and isinstance(self._parent, PostgresStore):
+            embedder = self._parent.embedder.local_model
         self.postgres = open_store(settings, embedder)
         return self.postgres
 

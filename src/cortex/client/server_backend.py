@@ -4,7 +4,7 @@ Each step imports its own code, because a command uses at most one of them.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, cast
@@ -70,6 +70,9 @@ class ServerClient(Protocol):
 class ServerBackend:
     """The `Backend` for one call of a client. `private` is the private database, if the caller has it open."""
 
+    # These are left to the server, because only a connection keeps a record of its history.
+    _server_steps: tuple[ClientStep, ...] = ("accept", "verify", "verify_votes")
+
     def __init__(
         self, client: ServerClient, caller: Caller, progress: Progress, emit: Emit | None, private: Context | None
     ) -> None:
@@ -86,9 +89,9 @@ class ServerBackend:
 
     def run_shared[R: Struct](self, operation: Operation, request: Request[R]) -> Awaitable[R]:
         step = operation.remote.on_client
-        if step is None or (step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state):
+        if step is None or step in self._server_steps:
             return self.send_unchanged(request)
-        if step in _STEPS_FOR_CONNECTIONS and not self.settings.is_connection:
+        if step in _STEPS_FOR_OWN_STATE and not self.client.has_own_state:
             return self.send_unchanged(request)
         return cast("Awaitable[R]", _STEPS[step](self, request))
 
@@ -106,15 +109,28 @@ class ServerBackend:
 
     async def open_private(self) -> Context:
         private = self._private or await self.client.open_private()
-        if self.settings.is_connection:
-            private = replace(private, is_on_server=partial(holds_projects, self.settings))
         if self.caller.alias is not None:
             private = replace(private, caller=replace(private.caller, project=self.caller.project))
         return replace(private, progress=self.progress, emit=self._emit)
 
+    def open_copies(self) -> AbstractContextManager[Context | None]:
+        return nullcontext()
+
+    async def follow_renames(self, project: str) -> None:
+        """Do nothing. The client has followed them already, because they decide the request's project."""
+
+
+class ConnectionBackend(ServerBackend):
+    """The backend of a connection. Its server has only some projects, and the local database has copies of uploads."""
+
+    _server_steps = ()
+
+    async def open_private(self) -> Context:
+        return replace(await super().open_private(), is_on_server=partial(holds_projects, self.settings))
+
     @contextmanager
     def open_copies(self) -> Iterator[Context | None]:
-        if not (self.settings.is_connection and self.settings.db.exists()):
+        if not self.settings.db.exists():
             yield None
             return
         from cortex.settings.connections import ignore_connections  # only a connected project needs it
@@ -122,9 +138,6 @@ class ServerBackend:
         settings = structs.replace(ignore_connections(self.settings), project=self.caller.project)
         with closing(open_app(settings, face="cli", create=False, progress=self.progress)) as app:
             yield app.context
-
-    async def follow_renames(self, project: str) -> None:
-        """Do nothing. The client has followed them already, because they decide the request's project."""
 
 
 async def _list_activity(backend: ServerBackend, request: ListActivity) -> Activity:
@@ -185,7 +198,7 @@ async def _invite(backend: ServerBackend, request: AddPerson) -> AddedPerson:
     from cortex.trust.ops.people.people_adding import offer_url
 
     added = await backend.send_unchanged(request)
-    return offer_url(added, str(backend.settings.url), "connection", has_ca=backend.settings.url_ca is not None)
+    return offer_url(added, backend.settings.place.name, "connection", has_ca=backend.settings.url_ca is not None)
 
 
 async def _list_episodes(backend: ServerBackend, request: ListEpisodes) -> EpisodeList:
@@ -239,5 +252,4 @@ _STEPS: dict[ClientStep, Callable[..., Awaitable[Struct]]] = {
     "verify": _verify,
     "verify_votes": _verify_votes,
 }
-_STEPS_FOR_CONNECTIONS: set[ClientStep] = {"accept", "verify", "verify_votes"}
 _STEPS_FOR_OWN_STATE: set[ClientStep] = {"activity", "backup", "doctor", "enable", "status"}

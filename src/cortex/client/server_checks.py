@@ -86,21 +86,16 @@ async def check_server(settings: Settings, project: str) -> list[Check]:
         async with _open_client(settings, project) as client:
             key = await client.send_request(ReadKeyInfo())
             checks = [_describe_health(name, await client.send_request(ReadHealth())), _describe_key(client, key)]
-            if settings.is_connection:  # with the setting `url`, the server's own checks include them
-                checks += [_describe_subscription(settings, state) for state in key.subscriptions]
     except CortexError as error:
-        return [Check(name=name, ok=False, found=error.message, hint=error.hint), *_repeat_notice(settings)]
-    if settings.is_connection:
+        earlier = diagnose_history(settings, read_saved_history(settings))
+        failure = Check(name=name, ok=False, found=error.message, hint=error.hint)
+        return [failure, earlier] if settings.is_connection and not earlier.ok else [failure]
+    if settings.is_connection:  # With the setting `url`, the server's own checks include its subscriptions.
+        checks += [_describe_subscription(settings, state) for state in key.subscriptions]
         checks.append(diagnose_history(settings, await check_server_history(settings, project)))
     if client.warning is not None:
         checks.append(Check(name="encryption", ok=True, found=client.warning, hint="", warning=True))
     return checks
-
-
-def _repeat_notice(settings: Settings) -> list[Check]:
-    """Report what an earlier check found, while the server is away."""
-    check = diagnose_history(settings, read_saved_history(settings))
-    return [check] if settings.is_connection and not check.ok else []
 
 
 def _describe_health(name: str, health: Health) -> Check:

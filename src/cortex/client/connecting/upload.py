@@ -77,7 +77,7 @@ class ProjectUpload:
         self._ctx = ctx
         self._client = client
         self._record = record
-        self._server = record.setdefault(str(client.settings.url), ServerUploads())
+        self._server = record.setdefault(client.settings.place.name, ServerUploads())
         self._index = ServerIndex((), "")
         self._handovers: list[handover.SourceHandover] = []
         self._approved: Mapping[str, str] | None = None

@@ -202,7 +202,7 @@ def _settle_writes(folder: Path, writes: list[RecentWrite], fates: dict[str, Wri
 
 async def _settle_uploads(settings: Settings, call: Run, send: Callable[[ProveGrowth], Awaitable[Growth]]) -> None:
     """Erase the copies of erased facts, and end those of withdrawn ones. A section stays as long as its file has it."""
-    record = read_uploads(settings).get(str(settings.url))
+    record = read_uploads(settings).get(settings.place.name)
     if record is None or not record.links or not settings.db.exists():
         return
     server_ids = {fact_id: link.server_id for fact_id, link in record.links.items() if link.server_id}

@@ -23,7 +23,7 @@ _ACCEPT = "run `cortex ledger accept`"
 def announce_history(settings: Settings, history: ServerHistory) -> str | None:
     """Return the notice for a place where the user sees it. From then on, `ledger accept` can accept it."""
     mark_shown(locate_server_folder(settings), history)
-    return describe_history(str(settings.url), history)
+    return describe_history(settings.place.name, history)
 
 
 def describe_history(url: str, history: ServerHistory) -> str | None:

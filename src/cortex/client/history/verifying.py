@@ -59,7 +59,7 @@ async def accept_ledger(client: HistoryClient) -> Verification:
 def _add_check[Report: (Verification, VotesReport)](
     client: HistoryClient, report: Report, history: ServerHistory, taken: str
 ) -> Report:
-    url = str(client.settings.url)
+    url = client.settings.place.name
     notice = notices.announce_history(client.settings, history) or ""
     findings = list(report.findings)
     unchecked = list(report.unchecked)
@@ -96,7 +96,7 @@ def describe_ledgers(history: ServerHistory) -> str:
 
 async def _accept_history(client: HistoryClient) -> tuple[ServerHistory, list[str]]:
     """Pin the server's present key and history. Return the new record, and the lines that say what was done."""
-    url = str(client.settings.url)
+    url = client.settings.place.name
     async with checking.lock_history(client.settings) as folder:
         history, reply, lost = await checking.run_check(client, folder)
         if reply is None:

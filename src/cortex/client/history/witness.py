@@ -9,7 +9,7 @@ from msgspec import Struct
 from cortex.base import times
 from cortex.base.ids import shorten_id, to_hex
 from cortex.base.request_base import Request, asks_for_private
-from cortex.base.system.invocation import make_absolute
+from cortex.base.system.invocation import make_absolute, report_target
 from cortex.client.history import checking, notices, record
 from cortex.client.history.checking import HistoryClient
 from cortex.documents.imports.import_request import ImportFiles, ImportReport
@@ -27,6 +27,7 @@ from cortex.ops.client import recent_writes
 from cortex.ops.client.recent_writes import RecentImport
 from cortex.ops.consistency import is_following_suspended
 from cortex.ops.operation import Operation
+from cortex.settings.connections import refuse_unbound
 from cortex.settings.server_folders import locate_server_folder
 from cortex.trust.ops.ledger.growth import ProveGrowth
 
@@ -35,48 +36,35 @@ DUE_SECONDS = 600
 DUE_HEADS = 50
 
 
-class Witness:
-    """The witness of one client. While `connect` has not bound its projects yet, it only keeps copies."""
+class CopyKeeper:
+    """Keeps copies of a client's writes. That is all that `connect` needs while its projects are not bound yet."""
 
     def __init__(self, client: HistoryClient) -> None:
         self._client = client
         self._folder = locate_server_folder(client.settings)
         # A server on PostgreSQL sends no heads, and a proxy may remove them. No copies are kept then.
         self._has_heads = False
-        self._is_due = False
-        self._waiting_heads = 0
+
+    def check_request(self, operation: Operation, projects: set[str]) -> None:
+        """Raise Forbidden if a request about these projects must not be sent."""
 
     def note_heads(self, header: str | None) -> None:
         self._has_heads = header is not None
-        if header and self._client.settings.is_connection:
-            with suppress(OSError):  # The next check cannot write either, and reports that.
-                self._waiting_heads = record.note_heads(self._folder, header)
 
     async def observe[R: Struct](self, request: Request[R], response: R) -> R:
-        """Handle a server's successful response, and return it with the marks that the server's history calls for."""
-        if isinstance(request, ProveGrowth):
-            return response
-        if self._has_heads:
-            try:
+        """Handle a server's successful response, and return it with any notes and marks."""
+        try:
+            if self._has_heads:
                 await self._keep_copies(request, response)
-            except (OSError, CortexError) as error:
-                note = f"This clone could not keep a copy, so a restore of the server may lose this change: {error}"
-                response = add_notes(response, [note])
-        if not self._client.settings.is_connection:
-            return response
-        history = record.read_history(self._folder)
-        if (self._has_heads or history.key) and self._is_check_due(history):
-            self._is_due = False
-            history = await checking.check_history(self._client)
-        if not history.marks_facts:
-            return response
-        marked = notices.mark_facts(response)
-        return _rewrite_briefing(request, marked, []) if isinstance(marked, Briefing) else marked
+        except (OSError, CortexError) as error:
+            note = f"This clone could not keep a copy, so a restore of the server may lose this change: {error}"
+            return add_notes(response, [note])
+        return response
 
-    def _is_check_due(self, history: record.ServerHistory) -> bool:
-        if self._is_due or history.attempted_at is None or (self._waiting_heads >= DUE_HEADS and not history.problem):
-            return True
-        return not history.attempted_at <= times.now() <= times.add_seconds(history.attempted_at, seconds=DUE_SECONDS)
+    async def run_call[R: Struct](
+        self, operation: Operation, request: Request[R], proceed: Callable[[], Awaitable[R]]
+    ) -> R:
+        return await proceed()
 
     async def _keep_copies[R: Struct](self, request: Request[R], response: R) -> None:
         if isinstance(response, StoredFacts):
@@ -91,11 +79,47 @@ class Witness:
             edited = await self._client.send_request(ShowFact(id=request.list_fact_ids()[0]))
             recent_writes.keep_write(self._folder, edited, (), is_durable=True)
 
+
+class Witness(CopyKeeper):
+    """The witness of a connection's client. It also checks the server's history."""
+
+    _is_due = False
+    _waiting_heads = 0
+
+    def check_request(self, operation: Operation, projects: set[str]) -> None:
+        # Routing has chosen the server, but the pipeline's steps make requests too.
+        refuse_unbound(self._client.settings, projects)
+        report_target(self._client.settings, operation)
+
+    def note_heads(self, header: str | None) -> None:
+        super().note_heads(header)
+        if header:
+            with suppress(OSError):  # The next check cannot write either, and reports that.
+                self._waiting_heads = record.note_heads(self._folder, header)
+
+    async def observe[R: Struct](self, request: Request[R], response: R) -> R:
+        if isinstance(request, ProveGrowth):
+            return response
+        response = await super().observe(request, response)
+        history = record.read_history(self._folder)
+        if (self._has_heads or history.key) and self._is_check_due(history):
+            self._is_due = False
+            history = await checking.check_history(self._client)
+        if not history.marks_facts:
+            return response
+        marked = notices.mark_facts(response)
+        return _rewrite_briefing(request, marked, []) if isinstance(marked, Briefing) else marked
+
+    def _is_check_due(self, history: record.ServerHistory) -> bool:
+        if self._is_due or history.attempted_at is None or (self._waiting_heads >= DUE_HEADS and not history.problem):
+            return True
+        return not history.attempted_at <= times.now() <= times.add_seconds(history.attempted_at, seconds=DUE_SECONDS)
+
     async def run_call[R: Struct](
         self, operation: Operation, request: Request[R], proceed: Callable[[], Awaitable[R]]
     ) -> R:
         """Run a call of the client's pipeline, with the notice that its caller must see."""
-        if not self._client.settings.is_connection or is_following_suspended():
+        if is_following_suspended():
             return await proceed()
         if operation.steps.removes == "erase":
             return await self._erase(request, proceed)
@@ -109,15 +133,15 @@ class Witness:
         if operation.effect == "write":
             return response
         history = record.read_history(self._folder)
-        notice = notices.describe_history(str(self._client.settings.url), history)
+        notice = notices.describe_history(self._client.settings.place.name, history)
         if notice is None or not (is_briefing or history.marks_facts):
             return response
-        notes = [f"Warning: {notice} {notices.FOR_USER}", *([UNVERIFIED_ADVICE] if history.marks_facts else [])]
-        return (
-            _rewrite_briefing(request, response, notes)
-            if isinstance(response, Briefing)
-            else add_notes(response, notes)
-        )
+        notes = [f"Warning: {notice} {notices.FOR_USER}"]
+        if history.marks_facts:
+            notes.append(UNVERIFIED_ADVICE)
+        if isinstance(response, Briefing):
+            return _rewrite_briefing(request, response, notes)
+        return add_notes(response, notes)
 
     async def _erase[R: Struct](self, request: Request[R], proceed: Callable[[], Awaitable[R]]) -> R:
         """Reach the copies of facts that the server has lost. The erasure itself removes those that it still has."""
