@@ -105,11 +105,11 @@ async def _route[R: Struct](backend: Backend, private: Context, operation: Opera
     if operation.private.reads_sources and backend.local is None:
         report_target(private.settings, operation)
         return cast("R", await operation.run(replace(private, server=backend.send), request))
-    if operation.private.reads_sources or operation.private.route is None:
+    is_local_review = operation.private.route == "review" and backend.local is not None  # it reads both databases
+    if operation.private.reads_sources or operation.private.route is None or is_local_review:
         return await backend.run_shared(operation, request)
     route = cast("Callable[[BothFiles, Request[R]], Awaitable[R]]", load_route(operation.private.route))
-    # A review reads both databases through `memory/ops/sources`, which hides `user` only in the shared one.
-    both = await _pair_databases(backend, private, may_hide_user=operation.private.route != "review")
+    both = await _pair_databases(backend, private)
     try:
         return await route(both, request)
     except NotFound as error:
@@ -126,12 +126,12 @@ async def _route[R: Struct](backend: Backend, private: Context, operation: Opera
     return await route(both, followed)
 
 
-async def _pair_databases(backend: Backend, private: Context, *, may_hide_user: bool) -> BothFiles:
+async def _pair_databases(backend: Backend, private: Context) -> BothFiles:
     # Nearly every request reads this, so avoid a thread switch if possible.
     keeps_user = private.database.try_read_now(has_private_user_project)
     if keeps_user is None:
         keeps_user = await private.database.read(has_private_user_project)
-    if keeps_user and may_hide_user and backend.local is not None:
+    if keeps_user and backend.local is not None:
         backend = LocalBackend(replace(backend.local, hides_user=True))
 
     def run_on[R: Struct](ctx: Context, request: Request[R]) -> Awaitable[R]:

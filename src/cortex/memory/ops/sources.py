@@ -29,6 +29,12 @@ class Sources(Struct, frozen=True):
         """Whether one local database is the only source."""
         return len(self.contexts) == 1 and self.contexts[0].server is None
 
+    @property
+    def private(self) -> Context | None:
+        """The context of the private database, if it is one of the sources."""
+        last = self.contexts[-1]
+        return last if last.settings.is_private_file else None
+
     async def find_hidden_project(self) -> str | None:
         """Return the project whose facts on the server belong to other people, if there is one."""
         return USER if await self.contexts[-1].database.read(has_private_user_project) else None

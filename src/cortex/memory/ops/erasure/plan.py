@@ -126,7 +126,7 @@ async def _find_delivered(erasure: Erasure) -> None:
     ids = [fact_id for part in erasure.parts for fact_id in part.ids]
     copies = await find_delivered(stores.private.ctx, stores.shared.run, ids)
     if copies is not None and not (copies and set(copies).issubset(ids)):
-        erasure.outcome.uploads_left[str(stores.settings.url)] = [one for one in copies if one not in ids]
+        erasure.outcome.uploads_left[stores.settings.place.name] = [one for one in copies if one not in ids]
 
 
 async def _plan_statement(stores: Stores, name: str) -> list[Part]:
@@ -201,10 +201,10 @@ async def _find_user_facts(stores: Stores, text: str) -> dict[str, list[str]]:
     try:
         pages = [await server_facts.fetch_facts(stores.shared.run, listing, sys.maxsize) for listing in listings]
     except CortexError as error:  # the private facts are erased anyway
-        return {} if isinstance(error, Forbidden) else {str(stores.settings.url): []}
+        return {} if isinstance(error, Forbidden) else {stores.settings.place.name: []}
     facts = [fact for page in pages for fact in page.facts]
     ids = [one.id for one in facts if one.revision > 1 or text.casefold() in f"{one.content} {one!r}".casefold()]
-    return {str(stores.settings.url): ids} if ids else {}
+    return {stores.settings.place.name: ids} if ids else {}
 
 
 def _name_project(stores: Stores, selector: selection.FactSelector) -> str:

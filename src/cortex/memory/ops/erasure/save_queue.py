@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Unavailable
@@ -34,10 +35,8 @@ def queue_rebuild(settings: Settings, episode: Fact) -> None:
     folder = settings.home / "hooks" / "waiting"
     if episode.retired_at is not None or episode.source is None or not folder.parent.is_dir():
         return
-    memory = {"db": str(state_files.locate_shared_database(settings))}
-    if settings.url is not None and not settings.is_connection:
-        memory = {"url": settings.url}
-    flags = {**memory, "project": episode.project, "agent": episode.actor}
+    shared = structs.replace(settings, db=state_files.locate_shared_database(settings))
+    flags = {**shared.place.flags, "project": episode.project, "agent": episode.actor}
     entry = dict.fromkeys(("folder", "transcript", "prompt", "answer"), "")
     ending = str(episode.key).removeprefix(kept_sessions.KEY_PREFIX)
     fields = {"host": episode.source, "session": ending, "flags": flags, "is_rebuild": True, "is_abandoned": True}

@@ -85,7 +85,7 @@ async def erase_server_sides(
     ]
     for url, link in links:
         server_id = link.server_id
-        if server_id is None or server_id in erased or url != stores.settings.url:
+        if server_id is None or server_id in erased or url != stores.settings.place.name:
             continue
         try:
             await stores.shared.run(ShowFact(id=server_id))

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from cortex.base import limits
 from cortex.base.ids import shorten_id
-from cortex.base.request_base import FileUse, Request
+from cortex.base.request_base import FileUse, Request, Run
 from cortex.base.result import Result
 from cortex.base.sensitive import credentials
 from cortex.base.subscribed_projects import is_subscribed_project
@@ -27,7 +27,7 @@ from cortex.memory.gate.filters import Filters
 from cortex.memory.gate.sources import has_private_user_project
 from cortex.memory.ops.facts import audit_samples
 from cortex.memory.ops.facts.audit_samples import AuditSample
-from cortex.memory.ops.facts.server_facts import Server, find_server
+from cortex.memory.ops.facts.server_facts import find_server
 from cortex.memory.ops.sources import Sources, open_sources
 from cortex.ops import fields
 from cortex.ops.context import Context
@@ -189,11 +189,11 @@ async def audit(ctx: Context, request: AuditFacts) -> AuditReport:
 
 async def _is_private_cursor(sources: Sources, before: str | None) -> bool:
     """Check whether the audit continues in the private database, whose older facts follow all shared ones."""
-    last = sources.contexts[-1]
-    if before is None or not last.settings.is_private_file:
+    private = sources.private
+    if before is None or private is None:
         return False
     try:
-        await last.database.read(partial(audit_samples.find_row, name=before, reach=last.reach))
+        await private.database.read(partial(audit_samples.find_row, name=before, reach=private.reach))
     except NotFound:
         return False
     return True
@@ -206,14 +206,16 @@ async def _read_local_samples(
     kinds = request.kinds or audit_rules.KINDS
     samples = []
     for source, own_filters in zip(sources.contexts, visible, strict=True):
-        if source.settings.is_private_file == is_private_page:
+        if source is sources.private:
+            start = request.before if is_private_page else None
+            sample = await audit_samples.read_database_sample(source, own_filters, now, start, kinds)
+            samples.append(replace(sample, statements=[replace(each, is_private=True) for each in sample.statements]))
+        elif not is_private_page:
             samples.append(await audit_samples.read_database_sample(source, own_filters, now, request.before, kinds))
-        elif source.settings.is_private_file:
-            samples.append(await audit_samples.read_database_sample(source, own_filters, now, None, kinds))
     return samples
 
 
-async def _fetch_sample(ctx: Context, server: Server, request: AuditFacts) -> AuditSample:
+async def _fetch_sample(ctx: Context, server: Run, request: AuditFacts) -> AuditSample:
     """Fetch the facts that a server would audit."""
     report = await server(replace(request, sample=True))
     sample = msgspec.convert(report.sample, AuditSample)

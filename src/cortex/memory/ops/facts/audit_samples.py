@@ -102,8 +102,6 @@ async def read_database_sample(
         unretracted += [each.id for each in read if each.believed]
         size_bytes += len(msgspec.json.encode([each for each in read if each.believed]))
         ctx.progress(len(unretracted), 0, "examining facts")
-    if ctx.settings.is_private_file:
-        statements = [replace(each, is_private=True) for each in statements]
     total = len(unretracted)
     if before is not None or start is not None:
         # Counting reads every row, so do it only if the audit did not cover all facts.

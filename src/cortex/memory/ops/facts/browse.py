@@ -1,4 +1,4 @@
-"""The reads behind the dashboard's lists of facts.
+"""The reads behind the dashboard's overview and its lists of facts.
 
 They are variants of `fact.list`, so `invoke` gives them its permissions, validation and checks of followed files and
 the repository. They are not in the catalog, so no other interface offers them.
@@ -166,7 +166,7 @@ async def read_selections[T](ctx: Context, request: BrowseFacts, read: Callable[
         selections = []
         for place, (tx, visible) in enumerate(opened):
             narrowed = stale[place].narrow(visible) if stale else visible
-            is_private = sources.contexts[place].settings.is_private_file
+            is_private = sources.contexts[place] is sources.private
             view = None if request.retracted else make_view(now)
             selection = browsing.select_facts(tx, narrowed, view, now, is_private=is_private)
             if stale:
@@ -227,7 +227,7 @@ async def read_sharing(ctx: Context, facts: Sequence[Fact]) -> dict[str, Sharing
         if ctx.settings.has_connections:  # A server's facts are in neither database.
             sharing = {fact.id: "team" for fact in facts if browsing.has_team_file(fact)}
         for one, source in zip(sources.contexts, opened, strict=True):
-            sharing |= browsing.read_sharing(source.tx, facts, is_private=one.settings.is_private_file)
+            sharing |= browsing.read_sharing(source.tx, facts, is_private=one is sources.private)
         return sharing
 
     return await sources.read(fields.filters(ctx, "maintenance", ()), read)
@@ -312,9 +312,6 @@ def _compute_position(fact: Fact, sort: Sort) -> tuple[str, str]:
     line = (fact.meta or {}).get("line")
     values["file"] = f"{line if isinstance(line, int) else fact.seq or 0:019}"
     return values.get(sort, ""), f"{fact.recorded_at} {fact.id}"
-
-
-# The reads behind the dashboard's overview. Like those in `browse`, they are variants of `fact.list`.
 
 
 class RecentChanges(Struct, frozen=True):

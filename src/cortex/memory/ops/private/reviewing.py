@@ -33,8 +33,6 @@ _SEPARATOR = "|"
 async def route_review(
     both: BothFiles, request: ListReview | DecideReview | ProposeReview | UndoReview
 ) -> ReviewQueue | ReviewOutcome:
-    if not both.is_remote:  # A local review reads both databases itself.
-        return await both.shared(request)
     both = _link_to_server(both)
     if isinstance(request, ListReview):
         return await _list_queue(both, request)

@@ -30,7 +30,7 @@ async def show(both: BothFiles, request: ShowFact) -> FactView:
     if not await learned.has_learned(sources):
         return fact
     named = {}
-    if both.is_remote and await both.ctx.database.read(lambda tx: ASSESSMENTS.read(tx, fact.id) is not None):
+    if await both.ctx.database.read(lambda tx: ASSESSMENTS.read(tx, fact.id) is not None):
         with suppress(Unauthenticated, Unavailable):  # Private facts stay usable while the server is down.
             named = await learned.fetch_named(sources)
 

@@ -68,9 +68,9 @@ def get_query_fields(request: Struct) -> dict[str, Any]:
 async def open_query(ctx: Context, request: FactQuery[Any], *, for_briefing: bool = False) -> OpenQuery:
     sources = await open_sources(ctx)
     respelled = request
-    if request.types and sources.contexts[-1].settings.is_private_file:
+    if request.types and sources.private is not None:
         # The private database's spellings stay out of the request, which may go to a server.
-        respelled = await spelling.respell_filters(sources.contexts[-1], request)
+        respelled = await spelling.respell_filters(sources.private, request)
     names = fields.search_projects(ctx, request.project, every=request.all_projects)
     if names and ctx.server is not None:  # The server respells the project only for its own facts.
         names = (await spelling.spell_project(ctx, names[0]), *names[1:])

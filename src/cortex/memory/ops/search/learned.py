@@ -11,8 +11,8 @@ from cortex.sessions.learned.opening import NAMED_FACTS_MAX, open_records
 
 
 async def has_learned(sources: Sources) -> bool:
-    private = sources.contexts[-1]
-    if not private.settings.is_private_file:
+    private = sources.private
+    if private is None:
         return False
     exists = private.database.try_read_now(has_learn_records)
     return await private.database.read(has_learn_records) if exists is None else exists
@@ -20,22 +20,20 @@ async def has_learned(sources: Sources) -> bool:
 
 async def fetch_named(sources: Sources, *, with_assessed: bool = False) -> dict[str, Fact]:
     """Fetch the server's facts that the records name."""
-    server = sources.contexts[-1].server
-    if server is None or not await has_learned(sources):
+    private = sources.contexts[-1]
+    if private.server is None or not await has_learned(sources):
         return {}
     from cortex.memory.ops.search.hook_request import SelectHookFacts  # only a server's client needs it
 
     def list_ids(files: list[FactSource], now: str) -> list[str]:
         records = open_records(files, TimeView(now), {})
-        return (
-            records.list_server_ids(sources.contexts[-1].is_on_server, with_assessed=with_assessed) if records else []
-        )
+        return records.list_server_ids(private.is_on_server, with_assessed=with_assessed) if records else []
 
     fact_ids = await sources.read(build_system_filters(None), list_ids)
     hidden = await sources.find_hidden_project()
     named: dict[str, Fact] = {}
     for start in range(0, len(fact_ids), NAMED_FACTS_MAX):
-        selected = await server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
+        selected = await private.server(SelectHookFacts(prompt="", named=fact_ids[start : start + NAMED_FACTS_MAX]))
         named |= selected.hide_project(hidden).named
     return named
 

@@ -148,8 +148,8 @@ async def find(ctx: Context, request: SearchFacts) -> SearchResult:
 
 
 async def _may_find_turns(query: OpenQuery) -> bool:
-    private = query.sources.contexts[-1]
-    if not private.settings.is_private_file or (query.filters.types and turns.TYPE not in query.filters.types):
+    private = query.sources.private
+    if private is None or (query.filters.types and turns.TYPE not in query.filters.types):
         return False
     return await private.database.read(turns.has_kept_turns)
 
