@@ -1,4 +1,4 @@
-"""The locations of a client's configuration files on this machine."""
+"""The clients on this machine, and the locations of their configuration files."""
 
 import os
 import shutil

@@ -6,11 +6,11 @@ ENTRY_KIND = "import"
 # The prefix of a mark's subject. It cannot collide with a real import id, a UUIDv7 that starts with a time.
 PREFIX = "fffffc"
 PIN = f"{PREFIX}01"  #: A pin
-# The marks of the review queue (`memory/review/DESIGN.md`).
+# The marks of the review queue (`memory/DESIGN.md`).
 DECISION = f"{PREFIX}02"  #: A decision in the review
 PROPOSAL = f"{PREFIX}03"  #: A proposed decision
 UNDO_STEP = f"{PREFIX}04"  #: A step that undoes a decision
-# The marks of team memory (`documents/team/DESIGN.md`).
+# The marks of team memory (`documents/DESIGN.md`).
 TEAM_LINK = f"{PREFIX}05"  #: The link from a fact to its team file
 TEAM_VERSION = f"{PREFIX}06"  #: The last commit whose team files were read
 # The links of a statement's history (`memory/versions/histories.py`). Only a private database has those of a share.
@@ -45,10 +45,10 @@ REPEATED = f"{PREFIX}24"  #: A fact was stated again. The value is the time, in 
 # The marks of `sync/ops/hub/follow_ups.py`.
 RESTORED = f"{PREFIX}28"  #: A device imported the fact with `--restore-forgotten`
 HELD_BACK = f"{PREFIX}29"  #: An imported fact was erased as forgotten text or a draft, but not its other versions
-# The marks of reviewed projects (`trust/admission/DESIGN.md`). Only a server writes them, and it sets their actor.
+# The marks of reviewed projects (`trust/DESIGN.md`). Only a server writes them, and it sets their actor.
 ADMITTED = f"{PREFIX}30"  #: A fact was admitted: 1 by a maintainer, 2 a publisher, 3 votes or a checker, 0 undone
 POLICY_SET = f"{PREFIX}31"  #: A project became reviewed (1), which admits the facts that it had, or open (0)
-# The marks of subscriptions (`sync/subscriptions/DESIGN.md`).
+# The marks of subscriptions (`sync/DESIGN.md`).
 COPY_OUTDATED = f"{PREFIX}40"  #: A copy has stopped or has failed for long. The value is the time of its last refresh
 COPY_KEPT = f"{PREFIX}41"  #: The API key that the actor names keeps a copy of the project
 # The mark of `memory/erasure/erased_users.py`.

@@ -1,4 +1,4 @@
-"""Text output of people, their roles and their grants."""
+"""Text output of people, their roles, their grants and their API keys."""
 
 from collections.abc import Iterator
 

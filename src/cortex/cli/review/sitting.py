@@ -1,4 +1,4 @@
-"""The main loop of an interactive review."""
+"""The main loop of an interactive review, and the layout of its page."""
 
 import os
 import shutil

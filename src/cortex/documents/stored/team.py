@@ -1,4 +1,4 @@
-"""The records of a team's files: its team memory (`documents/team/DESIGN.md`), and the paths that a project follows."""
+"""The records of a team's files: its team memory (`documents/DESIGN.md`), and the paths that a project follows."""
 
 from typing import TYPE_CHECKING, Any
 

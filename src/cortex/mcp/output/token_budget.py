@@ -1,4 +1,4 @@
-"""Truncation of a result to its token budget: first nested texts, then lists, then top-level texts."""
+"""The last changes to a result: redaction of advice for people, and truncation to the token budget."""
 
 import re
 from collections.abc import Callable, Iterator

@@ -1,4 +1,4 @@
-"""Learns from the messages of an application's users in the background. DESIGN.md explains the turns and limits."""
+"""Learns from the messages of an application's users in the background. See sessions/DESIGN.md."""
 
 import asyncio
 import json

@@ -1,4 +1,4 @@
-"""A cluster's keys in etcd, and the transactions on them. DESIGN.md describes the layout."""
+"""A cluster's keys in etcd, and the transactions on them. sync/DESIGN.md describes the layout."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,7 @@
 """The state machine of the vote ledger, and the only place where agents, keys, votes and reputations change.
 
 It reads and writes only the consensus tables and never reads a clock, so the same log produces the same tables on every
-machine. The rules are in DESIGN.md. An invalid event is rejected and leaves nothing in the log.
+machine. The rules are in trust/DESIGN.md. An invalid event is rejected and leaves nothing in the log.
 """
 
 from collections.abc import Callable

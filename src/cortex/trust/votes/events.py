@@ -1,7 +1,7 @@
 """The events of the vote ledger: their fields, canonical encoding and required signers. This module does no I/O.
 
-Each Struct declares its fields in canonical order (RFC 8785), so encoding it yields the canonical bytes. DESIGN.md
-explains the fields.
+Each Struct declares its fields in canonical order (RFC 8785), so encoding it yields the canonical bytes.
+trust/DESIGN.md explains the fields.
 """
 
 import hmac
@@ -216,7 +216,7 @@ def check(event: Event) -> None:
 
 
 _SURROGATE = compile_lazily("[\ud800-\udfff]")
-_HINT = "see DESIGN.md in cortex.votes for the fields of each kind"
+_HINT = "see DESIGN.md in cortex.trust for the fields of each kind"
 
 
 def _check_text(event: Event) -> None:
