@@ -323,7 +323,12 @@ def _run_on_database(
             use = "made"
     if use != "unused":  # the database works in threads
         sandbox.check_event_loop()
+    needs_copy = operation.terminal.waits_for_copy and _is_running_member(settings)
+    if needs_copy:
+        require_own_process()  # the resident process calls no other machine
     with _open_context(use, settings, project) as opened:
+        if needs_copy:
+            _wait_for_copies(opened)
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
         may_prompt = terminal.is_interactive()
@@ -337,6 +342,18 @@ def _run_on_database(
                     raise
                 context = _prompt_for_passphrase(context, error)
                 may_prompt = False
+
+
+def _is_running_member(settings: Settings) -> bool:
+    return settings.roster_path.exists() and node_file.find_node(settings.db) is not None
+
+
+def _wait_for_copies(context: Context) -> None:
+    """Make each write wait until a second member has it, as the member's server does."""
+    from cortex.sync.membership.side_sync import open_side_loop  # a single node never imports these
+    from cortex.sync.rounds.loop import MemberLoop
+
+    context.sync.attach(open_side_loop(context, MemberLoop))
 
 
 def _run_on_postgres(settings: Settings, operation: Operation, request: Request[Any]) -> Struct:

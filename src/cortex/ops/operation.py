@@ -220,6 +220,8 @@ class Terminal(Struct, frozen=True, kw_only=True):
     lists: Literal["hits", "facts"] | None = None
     # True if it stores one fact. The resident process runs no other write, because only this one may be repeated.
     is_store: bool = False
+    # True if, on a running cluster member, the command ends only once a second member has its change.
+    waits_for_copy: bool = False
     # True if a user may ask their own cluster member for it without an API key.
     uses_member_secret: bool = False
     # True if it only reads, but checks something. In a connected clone, it names its target as a change does.

@@ -8,7 +8,7 @@ from cortex.sync.rounds.loop import SyncLoop
 from cortex.sync.rounds.peer import Peer
 
 
-def open_side_loop(ctx: Context) -> SyncLoop:
+def open_side_loop(ctx: Context, loop_type: type[SyncLoop] = SyncLoop) -> SyncLoop:
     """Return a sync loop for on-demand use. It is never started: the server sends this process's writes."""
 
     @cache
@@ -23,4 +23,4 @@ def open_side_loop(ctx: Context) -> SyncLoop:
         return [Peer(member.node, f"https://{member.address}", tls) for member in others]
 
     node = ctx.database.try_read_now(lambda tx: query_value(tx, "SELECT node FROM member"))
-    return SyncLoop(ctx, str(node or "member"), list_peers)
+    return loop_type(ctx, str(node or "member"), list_peers)

@@ -355,6 +355,8 @@ class MemberLoop(SyncLoop):
     async def _wait_for_copy(self) -> bool:
         """Wait until one peer has all entries of this node. Return False if no responsive peer is left."""
         own = await self._ctx.database.read(chain.find_active_log)
+        if not self._started:  # a command's loop has not listed its peers yet
+            self._update_links()
         links = dict(self._links)
 
         def is_copied() -> bool:

@@ -137,7 +137,7 @@ class StoreFact(NewFact, Request[StoredFact], frozen=True, kw_only=True, forbid_
     serving=Serving(growing=True),
     steps=Steps(labels="new"),
     private=Private(route="store"),
-    terminal=Terminal(is_store=True, takes_user=True),
+    terminal=Terminal(is_store=True, waits_for_copy=True, takes_user=True),
     example={"content": "Invoices are sent on the 3rd", "project": "billing", "tags": ["dates"]},
 )
 async def store(ctx: Context, request: StoreFact) -> StoredFact:
@@ -267,6 +267,7 @@ class StoredFacts(Result, frozen=True, kw_only=True):
     serving=Serving(growing=True),
     steps=Steps(labels="new"),
     private=Private(route="store_batch"),
+    terminal=Terminal(waits_for_copy=True),
     example={"facts": [{"content": "Invoices are sent on the 3rd"}, {"content": "Reminders on the 20th"}]},
 )
 async def store_batch(ctx: Context, request: StoreFacts) -> StoredFacts:
