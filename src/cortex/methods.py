@@ -93,10 +93,10 @@ from cortex.sync.ops.cluster.conflicts import ConflictList, ListConflicts, Settl
 from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
 from cortex.sync.ops.cluster.peer_probes import CheckCluster, ClusterCheck, RejoinCluster, Rejoined
 from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.sync.ops.hub.admit import AdmitEntries, AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced, ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.sync.ops.hub.hub_status import HubStatus
 from cortex.sync.ops.hub.repair_clock import RepairClock, RepairedClock
+from cortex.sync.ops.hub.skipping import AdmitEntries, AdmittedEntries
 from cortex.sync.ops.hub.verdicts import HubVerdicts, ListHubVerdicts
 from cortex.sync.ops.subscriptions.operations import Subscribe, Subscribed, Unsubscribe, Unsubscribed
 from cortex.sync.ops.subscriptions.publishing import ReadFeed
@@ -115,14 +115,15 @@ from cortex.trust.ops.agents.agents import (
 )
 from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.trust.ops.agents.trust_level import AgentChange, RevokeAgent, TrustAgent
-from cortex.trust.ops.ledger.checkpoints import CheckpointList, ListCheckpoints
 from cortex.trust.ops.ledger.growth import Growth, ProveGrowth
 from cortex.trust.ops.ledger.ledger import (
     AcceptLedger,
+    CheckpointList,
     ExportedLedger,
     ExportLedger,
     LedgerHead,
     LedgerHistory,
+    ListCheckpoints,
     MakeCheckpoint,
     ProofOfFact,
     ProveFact,

@@ -72,9 +72,9 @@ from cortex.sync.ops.cluster.conflicts import ListConflicts, SettleConflict
 from cortex.sync.ops.cluster.membership import CreateJoinToken, InitCluster, JoinCluster, LeaveCluster
 from cortex.sync.ops.cluster.peer_probes import CheckCluster, RejoinCluster
 from cortex.sync.ops.cluster.status import ListClusterNodes, ReadClusterStatus
-from cortex.sync.ops.hub.admit import AdmitEntries
 from cortex.sync.ops.hub.hub import ReadHubInfo, ReadHubStatus, SetHub, SyncHub, UnsetHub
 from cortex.sync.ops.hub.repair_clock import RepairClock
+from cortex.sync.ops.hub.skipping import AdmitEntries
 from cortex.sync.ops.hub.verdicts import ListHubVerdicts
 from cortex.sync.ops.subscriptions.operations import Subscribe, Unsubscribe
 from cortex.sync.ops.subscriptions.publishing import ReadFeed
@@ -83,11 +83,11 @@ from cortex.trust.ops.agents.admin_key import LockAdmin, RotateAdmin, ShowAdmin,
 from cortex.trust.ops.agents.agents import AddAgent, ListAgents, ReadAgentHistory, ShowAgent
 from cortex.trust.ops.agents.keys import AddAgentKey, RotateAgentKey
 from cortex.trust.ops.agents.trust_level import RevokeAgent, TrustAgent
-from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
 from cortex.trust.ops.ledger.growth import ProveGrowth
 from cortex.trust.ops.ledger.ledger import (
     AcceptLedger,
     ExportLedger,
+    ListCheckpoints,
     MakeCheckpoint,
     ProveFact,
     ReadLedgerHistory,

@@ -186,10 +186,10 @@ from cortex.sessions.ops.activity.model import (
 from cortex.sessions.ops.episodes.messages import EpisodeList, PatternList, RecordedEpisode
 from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, FactConflict, SettledConflict
 from cortex.sync.ops.cluster.peer_probes import ClusterCheck, PeerCheck, Rejoined, RejoinedLog
-from cortex.sync.ops.hub.admit import AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced
 from cortex.sync.ops.hub.hub_status import HubStatus, RefusedVote
 from cortex.sync.ops.hub.repair_clock import RepairedClock
+from cortex.sync.ops.hub.skipping import AdmittedEntries
 from cortex.sync.ops.hub.verdicts import HubObjection, HubVerdict, HubVerdicts
 from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 from cortex.sync.ops.subscriptions.refresh import CopyChanges
@@ -204,9 +204,16 @@ from cortex.trust.ops.admission.project_policy import PolicyEffect, ProjectPolic
 from cortex.trust.ops.agents.admin_key import AdminChange, AdminStatus
 from cortex.trust.ops.agents.agents import AgentHistory, AgentList, AgentSummary, AgentView
 from cortex.trust.ops.agents.trust_level import AgentChange, ShownKey
-from cortex.trust.ops.ledger.checkpoints import CheckpointList, SignedHead
 from cortex.trust.ops.ledger.growth import GrownLog, Growth
-from cortex.trust.ops.ledger.ledger import ExportedLedger, LedgerEntry, LedgerHead, LedgerHistory, ProofOfFact
+from cortex.trust.ops.ledger.ledger import (
+    CheckpointList,
+    ExportedLedger,
+    LedgerEntry,
+    LedgerHead,
+    LedgerHistory,
+    ProofOfFact,
+    SignedHead,
+)
 from cortex.trust.ops.ledger.verify_external import ExternalReport
 from cortex.trust.ops.people.api_keys import ApiKey, ApiKeys, KeyInfo, NewApiKey
 from cortex.trust.ops.people.people import AffectedProposal, ClientGrant, Departure, People, Person, RemovedPerson

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cortex.base import limits
-from cortex.bench.retrieval import datasets, docstrings, suite
+from cortex.bench.retrieval import datasets, suite
 from cortex.bench.retrieval.collection import Collection
 from cortex.errors import Invalid, NotFound
 
@@ -302,7 +302,7 @@ def test_bundled_dialogues_reference_existing_turns() -> None:
 
 
 def test_function_text_does_not_contain_its_question() -> None:
-    found = docstrings.read()
+    found = suite.read_docstrings()
 
     texts = {document.id: document.text for document in found.documents}
 

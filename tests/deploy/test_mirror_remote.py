@@ -16,7 +16,7 @@ from tests.deploy.surreal_server import PASSWORD, SurrealServer
 
 import cortex
 import forked
-from cortex.backup.mirror.schema import WRITE_BATCH
+from cortex.backup.mirror.writer import WRITE_BATCH
 from cortex.memory.ops.facts.write import ForgetFact, NewFact, StoreFacts
 from embedders import MemoryFactory
 from memory_harness import Memory

@@ -19,7 +19,7 @@ from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.gate.states import HAS_REWINDS
 from cortex.memory.gate.time_view import TimeView
 from cortex.sessions.kept import conversations, turn_links, turns
-from cortex.sessions.ops import session_marks
+from cortex.sessions.ops import kept_turns
 
 TASK = "Export the orders table as CSV"
 OTHER_WORK = "Add a header line to the export"
@@ -98,7 +98,7 @@ def test_facts_name_their_turn_without_kept_conversations(home, client):
 
 def test_facts_without_links_are_matched_with_kept_turns(home):
     set_hook_options(home, KEEP)
-    with mock.patch.object(session_marks, "link_turns"):  # as in the data of 0.4.0
+    with mock.patch.object(kept_turns, "link_turns"):  # as in the data of 0.4.0
         session = state_facts(home)
         facts = list_captures(home)
 

@@ -110,7 +110,7 @@ OPERATION_COMMANDS: dict[str, str] = {
     "hub unset": "cortex.sync.ops.hub.hub",
     "private enable": "cortex.sync.ops.hub.hub",
     "private share": "cortex.memory.ops.private.sharing",
-    "hub admit": "cortex.sync.ops.hub.admit",
+    "hub admit": "cortex.sync.ops.hub.skipping",
     "episode record": "cortex.sessions.ops.episodes.operations",
     "episode list": "cortex.sessions.ops.episodes.operations",
     "pattern list": "cortex.sessions.ops.episodes.operations",

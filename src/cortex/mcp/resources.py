@@ -125,7 +125,7 @@ async def read_fingerprint(session: ClientSession, calling: Calling, uri: str) -
     request = _build_request(uri)
     try:
         if isinstance(request, MakeCheckpoint) and await _is_connected(session, calling):
-            from cortex.trust.ops.ledger.checkpoints import ListCheckpoints  # only a connected project needs it
+            from cortex.trust.ops.ledger.ledger import ListCheckpoints  # only a connected project needs it
 
             request = ListCheckpoints(limit=1)  # watching a server's ledger must sign nothing
         if isinstance(request, MakeCheckpoint):

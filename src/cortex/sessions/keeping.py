@@ -26,7 +26,7 @@ from cortex.sessions import identity, rewinds, withdrawn
 from cortex.sessions.kept import conversations, turns
 from cortex.sessions.kept.turns import TurnText
 from cortex.sessions.opening import OpenedSession
-from cortex.sessions.ops import kept_turns, session_marks
+from cortex.sessions.ops import kept_turns
 from cortex.sessions.ops.kept_turns import TurnChange
 from cortex.sessions.rewinds import SessionOutline
 from cortex.sessions.transcripts.model import REMOVED, AgentAnswer, Prompt, TranscriptTurn, parse_seconds
@@ -63,8 +63,8 @@ async def follow_rewinds(ctx: Context, outline: SessionOutline, lesson_ids: Sequ
     """Link a session's facts to their turns. Hide what is rewound, and show again what no longer is."""
     plan = partial(rewinds.plan_changes, project=ctx.caller.project, outline=outline, lesson_ids=lesson_ids)
     links, changes = await ctx.database.read(plan)
-    await session_marks.link_turns(ctx, links, changes)
-    await session_marks.record_withdrawals(ctx, await ctx.database.read(withdrawal_records.plan_clock_marks))
+    await kept_turns.link_turns(ctx, links, changes)
+    await kept_turns.record_withdrawals(ctx, await ctx.database.read(withdrawal_records.plan_clock_marks))
     if await ctx.database.read(lambda tx: any(kept_turns.is_forgotten(tx, link.turn_id) for link in links)):
         await settle(ctx, 0)
 

@@ -92,7 +92,7 @@ def _was_deleted(location: str) -> bool:
 
 
 def _locate_record(settings: Settings) -> Path:
-    return Path(f"{state_files.locate_shared_database(settings)}.backups.json")
+    return Path(f"{settings.place.db}.backups.json")
 
 
 def _read_backups(settings: Settings) -> dict[str, str | None]:
@@ -105,7 +105,7 @@ def _read_backups(settings: Settings) -> dict[str, str | None]:
 
 
 def _read_series(settings: Settings) -> _SeriesRecord:
-    path = Path(f"{state_files.locate_shared_database(settings)}.backup.json")
+    path = Path(f"{settings.place.db}.backup.json")
     try:
         return msgspec.json.decode(files.read_start(path, _RECORD_BYTES_MAX), type=_SeriesRecord)
     except OSError, ValueError, msgspec.DecodeError:

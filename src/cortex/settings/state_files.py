@@ -406,7 +406,7 @@ def list_entries(settings: Settings, backup: BackedUp) -> dict[str, Path]:
 
     A name is `home/PATH`, or `beside/PATH` for `<db>.PATH`, so a backup can be restored to other paths.
     """
-    database = locate_shared_database(settings)
+    database = settings.place.db
     entries: dict[str, Path] = {}
     for pattern in _list_entry_patterns(backup):
         root, _, rest = pattern.partition("/")
@@ -428,7 +428,7 @@ def is_entry(name: str, backup: BackedUp) -> bool:
 
 def locate_entry(settings: Settings, name: str) -> Path:
     root, _, rest = name.partition("/")
-    return settings.home / rest if root == "home" else Path(f"{locate_shared_database(settings)}.{rest}")
+    return settings.home / rest if root == "home" else Path(f"{settings.place.db}.{rest}")
 
 
 def _list_entry_patterns(backup: BackedUp) -> list[str]:
@@ -453,14 +453,9 @@ def _walk_files(name: str, path: Path) -> Iterator[tuple[str, Path]]:
         raise Unavailable(f"cannot read {path}: {error.strerror}", "no backup was written") from None
 
 
-def locate_shared_database(settings: Settings) -> Path:
-    """Return the path that `<db>` stands for, even if `settings` are those of the private database."""
-    return settings.db.with_suffix("") if settings.is_private_file else settings.db
-
-
 def _expand_patterns(settings: Settings, row: StateFile) -> Iterator[tuple[Path, str]]:
     """Yield each of a row's patterns as a folder and a glob pattern inside it."""
-    database = locate_shared_database(settings)
+    database = settings.place.db
     name = glob.escape(database.name)
     roots = {
         "<db": (database.parent, name),

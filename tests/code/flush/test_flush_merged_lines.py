@@ -5,7 +5,7 @@ from tests.code.flush.drafts import edit
 from tests.repositories import Repository
 
 from cortex.code.merge.results import AutoResolution, LineSpan
-from cortex.code.ops.flush_output import format_flush
+from cortex.code.ops.flush import format_flush
 from cortex.requests import PreviewFlush, ResolveFlush, RunFlush, SetCommand
 
 REST = "\nx = 1\ny = 2\n"

@@ -20,8 +20,8 @@ from cortex.code.resolve.edges import CodeEdge
 from cortex.code.storage import hold_lock
 from cortex.code.trees import open_trees
 from cortex.code.units import UnitId
-from cortex.code.workspaces import background
 from cortex.code.workspaces.jobs import IndexCode, ShowIndexStatus, VerifyWorkspace
+from cortex.code.workspaces.workspace import collect_garbage
 
 MODULES = {f"m{number}.py": define(f"f{number}") for number in range(30)}
 DENSE_SOURCE = "f(a, [b, c])\n" * 75_000
@@ -189,7 +189,7 @@ def test_only_blobs_that_no_tree_uses_are_collected(repository: Repository, obse
     counts = []
 
     for later in (0, blob_rows.UNUSED_SECONDS_MAX + 1):
-        list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))
+        list(collect_garbage(workspace.index, workspace.trees, int(time.time()) + later))
         counts.append(workspace.index.db.execute("SELECT count(*) FROM parsed").get)
 
     assert counts == [3, 2]

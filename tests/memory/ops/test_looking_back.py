@@ -15,8 +15,7 @@ from cortex.memory.ops.facts.write import RetractFact
 from cortex.ops.permissions import Permissions
 from cortex.trust.ops.agents.agents import AddAgent, AgentHistory, ReadAgentHistory, ShowAgent
 from cortex.trust.ops.agents.trust_level import TrustAgent
-from cortex.trust.ops.ledger.checkpoints import ListCheckpoints
-from cortex.trust.ops.ledger.ledger import MakeCheckpoint
+from cortex.trust.ops.ledger.ledger import ListCheckpoints, MakeCheckpoint
 from cortex.trust.ops.votes.ballots import CastVote
 from memory_harness import Memory
 

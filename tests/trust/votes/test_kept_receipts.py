@@ -27,9 +27,9 @@ from cortex.trust.ops.votes.fact_votes import ReadVotes
 from cortex.trust.ops.votes.log import AcceptVotes, InitVoteLog, VerifyVotes
 from cortex.trust.ops.votes.resubmit import ResubmitVotes
 from cortex.trust.votes.keys import agent_keys
-from cortex.trust.votes.receipts import comparison, reader, receipt_file
-from cortex.trust.votes.receipts.reader import ReceiptsReading
+from cortex.trust.votes.receipts import comparison, receipt_file
 from cortex.trust.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts.receipt_file import ReceiptsReading
 from memory_harness import Clock, Memory
 
 V = "0198f3a2-6c1e-7b44-9d0e-5f2a7c81b936"
@@ -161,7 +161,7 @@ def test_receipt_of_another_ballot_does_not_count_as_present(tmp_path: Path) -> 
     other = make_receipt(idx=3, fact="g")
     receipt_file.append(path, kept)
 
-    lacking = [reader.lacks_ballot(path, "a", 3, leaf) for leaf in (kept.leaf, other.leaf, None)]
+    lacking = [receipt_file.lacks_ballot(path, "a", 3, leaf) for leaf in (kept.leaf, other.leaf, None)]
 
     assert lacking == [False, True, False]
 

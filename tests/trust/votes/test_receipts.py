@@ -18,9 +18,9 @@ import forked
 from cortex.base import limits
 from cortex.errors import Corrupt, Invalid, TooLarge, Unavailable
 from cortex.ledger.verified_state import ReceiptsPosition
-from cortex.trust.votes.receipts import reader, receipt_file
-from cortex.trust.votes.receipts.reader import ReceiptsReading
+from cortex.trust.votes.receipts import receipt_file
 from cortex.trust.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts.receipt_file import ReceiptsReading
 
 SEED = 20_261_121
 
@@ -341,7 +341,7 @@ def test_ballot_is_missing_exactly_if_no_line_records_it(
     for name, idx in lines:
         receipt_file.append(path, receipt(name, idx))
 
-    lacking = {(name, idx) for name in "abc" for idx in range(3) if reader.lacks_ballot(path, name, idx)}
+    lacking = {(name, idx) for name in "abc" for idx in range(3) if receipt_file.lacks_ballot(path, name, idx)}
 
     assert lacking == {(name, idx) for name in "abc" for idx in range(3)} - set(lines)
 
@@ -349,7 +349,7 @@ def test_ballot_is_missing_exactly_if_no_line_records_it(
 def test_id_in_another_field_does_not_count_as_a_receipt(path: Path) -> None:
     receipt_file.append(path, AgentReceipt(ballot={"id": "a", "fact": "b"}, sig="ab" * 64, idx=0, leaf='{"id":"b"}'))
 
-    assert [reader.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
+    assert [receipt_file.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
 
 
 def test_torn_receipt_counts_as_missing(path: Path) -> None:
@@ -357,7 +357,7 @@ def test_torn_receipt_counts_as_missing(path: Path) -> None:
     receipt_file.append(path, receipt("b"))
     path.write_bytes(path.read_bytes()[:-20])
 
-    assert [reader.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
+    assert [receipt_file.lacks_ballot(path, name, 0) for name in "ab"] == [False, True]
 
 
 def read_on(path: Path, mark: ReceiptsPosition | None = None) -> tuple[list[str], ReceiptsPosition | None]:
@@ -412,7 +412,7 @@ def test_reading_yields_bounded_chunks(path: Path, monkeypatch: pytest.MonkeyPat
 
     by_count = [len(part) for part in iter(reading.read_chunk, [])]
     reading.close()
-    monkeypatch.setattr(reader, "RECEIPTS_PART_BYTES", 1)
+    monkeypatch.setattr(receipt_file, "RECEIPTS_PART_BYTES", 1)
     reading.open()
     by_bytes = [len(part) for part in iter(reading.read_chunk, [])]
     reading.close()

@@ -10,15 +10,14 @@ from typing import BinaryIO, Protocol
 
 import apsw
 
-from cortex.backup.mirror import fact_changes, schema
+from cortex.backup.mirror import fact_changes, writer
 from cortex.backup.mirror.embedded import ENGINE_FOLDER, EmbeddedSurreal
 from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.manifest import MANIFEST_NAME, MirrorManifest
 from cortex.backup.mirror.pool import SurrealPool
 from cortex.backup.mirror.protocol import MirrorRecord, SurrealConnection
-from cortex.backup.mirror.schema import OWN_MARK
-from cortex.backup.mirror.writer import MirrorWriter
+from cortex.backup.mirror.writer import OWN_MARK, MirrorWriter
 from cortex.base import times
 from cortex.db.backup import read_memory_id
 from cortex.db.connect import Tx, connect
@@ -102,8 +101,8 @@ class MirrorSession:
         if isinstance(connection, EmbeddedSurreal):
             if is_outdated(settings):
                 _delete_old_files(connection.folder)
-            schema.read_head(connection)  # Raises if another application's tables use the mirror's names.
-            if schema.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):
+            writer.read_head(connection)  # Raises if another application's tables use the mirror's names.
+            if writer.has_foreign_definitions(connection, settings.surreal_namespace, settings.surreal_database):
                 self.notes.append(
                     f"{connection.folder} also holds other data, so its files were not deleted and may contain old "
                     "text."

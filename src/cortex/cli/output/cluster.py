@@ -19,8 +19,8 @@ from cortex.sync.state.devices import describe_device
 if TYPE_CHECKING:  # `cortex status` loads this module, and must not load these
     from cortex.sync.ops.cluster.conflicts import ConflictList, ConflictSide, SettledConflict
     from cortex.sync.ops.cluster.peer_probes import ClusterCheck, PeerCheck, Rejoined
-    from cortex.sync.ops.hub.admit import AdmittedEntries
     from cortex.sync.ops.hub.hub import HubSynced
+    from cortex.sync.ops.hub.skipping import AdmittedEntries
     from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 
 _HEADINGS = ("node", "role", "region", "vote lag", "fact lag", "version", "url")

@@ -41,9 +41,9 @@ from cortex.memory.recall.ranks import find_document
 from cortex.sessions.ops.activity.model import Activity
 from cortex.sync.ops.cluster.conflicts import ConflictList, SettledConflict
 from cortex.sync.ops.cluster.peer_probes import ClusterCheck, Rejoined
-from cortex.sync.ops.hub.admit import AdmittedEntries
 from cortex.sync.ops.hub.hub import HubSynced
 from cortex.sync.ops.hub.hub_status import HubStatus
+from cortex.sync.ops.hub.skipping import AdmittedEntries
 from cortex.sync.ops.subscriptions.operations import Subscribed, Unsubscribed
 from cortex.sync.state.cluster import ClusterNodes, ClusterStatus, JoinToken, MembershipChange
 from cortex.trust.ops.admission.project_policy import ProjectPolicy

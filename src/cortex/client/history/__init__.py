@@ -1,1 +1,1 @@
-"""A connected clone as a witness of its server. See DESIGN.md."""
+"""A connected clone as a witness of its server. See client/DESIGN.md."""

@@ -22,9 +22,9 @@ from cortex.code.storage import measure_database, transaction
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.origins import FolderOrigin
 from cortex.code.versions.watch_threads import WATCHERS
-from cortex.code.workspaces import access, background, backup, jobs, locating, registry
+from cortex.code.workspaces import access, backup, jobs, locating, registry
 from cortex.code.workspaces.session_rows import count_sessions
-from cortex.code.workspaces.workspace import Workspace
+from cortex.code.workspaces.workspace import Workspace, collect_garbage
 from cortex.errors import Conflict, Forbidden, Invalid
 from cortex.git.git_layout import real_path
 
@@ -42,7 +42,7 @@ def index_code(ctx: JobContext, job: jobs.IndexCode) -> IndexStatus:
             workspace.retry(lambda: _lift_quarantine(workspace))
         workspace.check_index()
         status = _index_target(ctx, workspace, target, None)
-        workspace.retry(lambda: list(background.collect_garbage(workspace.index, workspace.trees, int(time.time()))))
+        workspace.retry(lambda: list(collect_garbage(workspace.index, workspace.trees, int(time.time()))))
         return status
 
 

@@ -1,9 +1,12 @@
 """An open workspace: its two databases, its trees and their indexed views. One job uses it at a time."""
 
+import os
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from weakref import WeakSet
 
@@ -27,10 +30,9 @@ from cortex.code.trees.disk_tree import ChangedMeanwhile, DiskTree
 from cortex.code.trees.model import SeenChange, Worktree
 from cortex.code.trees.open_trees import OpenTrees
 from cortex.code.trees.tree import Tree
-from cortex.code.units import Unit
+from cortex.code.units import Unit, UnitId
 from cortex.code.versions import recording, rows
 from cortex.code.versions.store import TreeStore, VirtualTree
-from cortex.code.workspaces import background
 from cortex.code.workspaces.session_rows import find_session
 from cortex.db.connect import Tx
 from cortex.errors import NotFound, Unavailable
@@ -53,6 +55,12 @@ _SWITCH_MB = 15
 
 # If HEAD has moved and more files than this have changed, the tree is stored relative to the new HEAD.
 _DIFFERENCES_MAX = 500
+
+_INDEX_STEP_SECONDS = 0.5
+_WARM_STEP_SECONDS = 0.05
+# Every edit empties the resolver's cache. This limits the background CPU time spent refilling it after one edit.
+_WARM_SECONDS_MAX = 2.0
+_WARM_FILES_MAX = 5_000
 
 
 class Workspace(Resident):
@@ -317,15 +325,15 @@ class Workspace(Resident):
     def _do_chores(self) -> Iterator[None]:
         """Do background work in short steps. Any job restarts it from the beginning."""
         for view in self._views.values():
-            yield from background.finish_indexing(view)
+            yield from _finish_indexing(view)
         if time.monotonic() < self._embedding_until:
             return
         PARSERS.warm_up()
         if blob_rows.is_collection_due(self.index, int(time.time())):
-            yield from background.collect_garbage(self.index, self.trees, int(time.time()))
+            yield from collect_garbage(self.index, self.trees, int(time.time()))
         if self._views and self.index.is_current():
             with suppress(ChangedMeanwhile):  # the next query starts with a new resolver anyway
-                yield from background.warm_resolver(next(reversed(self._views.values())))
+                yield from _warm_resolver(next(reversed(self._views.values())))
 
 
 def _refresh_tree(
@@ -386,3 +394,62 @@ def _store(db: Tx, tree: DiskTree, base: Tree) -> None:
     with transaction(db):
         tree_rows.start_tree(db, tree.root, base.head.commit)
         tree_rows.save_changes(db, tree.root, differences, tree.revision)
+
+
+# Background work between queries. Each function yields after a short step, so that a query never waits long.
+
+
+def _finish_indexing(view: IndexedTree) -> Iterator[None]:
+    while view.tree.unindexed:
+        deadline = time.monotonic() + _INDEX_STEP_SECONDS
+        view.catch_up(ignore_progress, deadline)
+        if time.monotonic() < deadline:
+            return  # the remaining files cannot be read before the next refresh
+        yield
+
+
+def _warm_resolver(view: IndexedTree) -> Iterator[None]:
+    """Refill the resolver's cache. Repeat recent caller queries first, then resolve calls in recently changed files."""
+    if _warm_resolver not in view.memo:
+        subjects = [
+            *reversed(view.resolver.recent_units),
+            *reversed(view.tree.previous),
+            *islice(view.sources, _WARM_FILES_MAX),
+        ]
+        view.memo[_warm_resolver] = deque(dict.fromkeys(subjects)), 0.0
+    pending, seconds = view.memo[_warm_resolver]
+    while seconds < _WARM_SECONDS_MAX and pending:
+        started = time.thread_time()
+        if _resolve_briefly(view, pending[0]):
+            pending.popleft()
+        seconds += time.thread_time() - started
+        view.memo[_warm_resolver] = pending, seconds
+        yield
+
+
+def _resolve_briefly(view: IndexedTree, subject: UnitId | str) -> bool:
+    """Resolve a symbol or a file for one step. Return whether to move on to the next one."""
+    resolver = view.resolver
+    deadline = time.monotonic() + _WARM_STEP_SECONDS
+    if isinstance(subject, UnitId):
+        return not resolver.callers(subject, deadline=deadline).partial
+    resolver.calls_in(subject, deadline=deadline)
+    return True
+
+
+def collect_garbage(index: IndexFile, trees: OpenTrees, now: int) -> Iterator[None]:
+    """Forget the folders that are gone, and delete the blobs that no folder or open tree has used for a while."""
+    used = {entry.blob for tree in trees.by_key.values() for entry in tree.files.values()}
+    bases = set()
+    for row in tree_rows.list_trees(index.db):
+        if os.access(row.root, os.F_OK):
+            bases.add(row.base)
+            used.update(change.new.blob for change in tree_rows.read_differences(index.db, row.id) if change.new)
+        else:
+            tree_rows.delete_tree(index.db, row.id)
+    for base in bases:
+        if base and trees.git:
+            with suppress(Unavailable):  # git has pruned the commit
+                used.update(entry.blob for entry in trees.git.list_commit(base).values())
+        yield
+    blob_rows.collect_blobs(index, used, now)

@@ -39,7 +39,6 @@ from cortex.ops import refuse_secrets
 from cortex.ops.context import Context
 from cortex.ops.renamed import refuse_recreating
 from cortex.settings.project_detection import USER
-from cortex.settings.state_files import locate_shared_database
 
 EXPORT_KEYS = frozenset({PIN_EXPORT_KEY, REVIEW_EXPORT_KEY, VERSIONS_EXPORT_KEY})
 
@@ -107,9 +106,7 @@ class ImportTask:
         self._places = SecretPlaces(Path(written or source.path), request.encoding)
 
     def read_entries(self) -> Iterator[Entry]:
-        settings = structs.replace(
-            self.ctx.settings, db=locate_shared_database(self.ctx.settings), project=self.project
-        )
+        settings = structs.replace(self.ctx.settings, db=self.ctx.settings.place.db, project=self.project)
         return readers.read(
             self.path, self.format, name=self.name, options=self.request.read_options(), settings=settings
         )

@@ -11,7 +11,7 @@ from cortex.memory.facts import lookup
 from cortex.memory.gate.sources import FactSource
 from cortex.memory.gate.time_view import TimeView
 from cortex.memory.model import Fact, read_record_part
-from cortex.memory.prompts import scope_match, terms, word_match
+from cortex.memory.prompts import terms, word_match
 from cortex.memory.prompts.hook_query import NO_FACTS, HookFacts
 from cortex.memory.prompts.note_match import SectionMatch
 from cortex.memory.recall import arranging, fading, ranks
@@ -38,7 +38,7 @@ def choose_notes(
         return NO_FACTS
     matches = sorted(matches, key=lambda match: (match.score, match.fact.recorded_at), reverse=True)
     by_words = {match.fact.id for match in matches if match.is_word_candidate}
-    sections = scope_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
+    sections = word_match.arrange_facts([match.fact for match in matches], by_words, viewpoint)
     sections = arranging.prepare_matches(sources, view, sections, remote)
     scores = {match.fact.id: match.score for match in matches}
     chosen: dict[str, Fact] = {}

@@ -26,8 +26,14 @@ from cortex.trust.admission.proposals import read_proposed
 from cortex.trust.admission.writers import describe_admitter
 from cortex.trust.ops.ledger import browse, ledger
 from cortex.trust.ops.ledger.browse import ChangeEntry, VoteEntry
-from cortex.trust.ops.ledger.checkpoints import CheckpointList, ListCheckpoints, SignedHead
-from cortex.trust.ops.ledger.ledger import ProofOfFact, ProveFact, VerifyLedger
+from cortex.trust.ops.ledger.ledger import (
+    CheckpointList,
+    ListCheckpoints,
+    ProofOfFact,
+    ProveFact,
+    SignedHead,
+    VerifyLedger,
+)
 from cortex.trust.ops.verification import offline_verifier, run_history
 from cortex.trust.ops.verification.run import VotesReport
 from cortex.trust.ops.verification.witnesses import LogName, list_witnesses

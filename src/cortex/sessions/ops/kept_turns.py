@@ -1,8 +1,9 @@
-"""Writes the turns of kept conversations. `ctx` is always the context of the private database."""
+"""Writes the turns and marks of agent sessions. `ctx` is always the context of the private database."""
 
 import time
 from collections.abc import Sequence
 from functools import partial
+from itertools import batched
 from typing import Any, ClassVar
 
 import msgspec
@@ -10,17 +11,21 @@ import msgspec
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.ledger.chain import LogAppender
-from cortex.ledger.mark_entries import WITHDRAWN_TURN
-from cortex.memory.changes import bulk_erase, facts
+from cortex.ledger.mark_entries import REWOUND, WITHDRAWN_TURN
+from cortex.memory.changes import bulk_erase, derived_data, facts
 from cortex.memory.embed import model_files
 from cortex.memory.erasure import erasure, withdrawal_records
+from cortex.memory.erasure.withdrawal_records import Record
+from cortex.memory.facts import marks
 from cortex.memory.gate import gated
 from cortex.memory.gate.reader import SYSTEM_READER
 from cortex.memory.model import Fact, RevisionContent
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
 from cortex.ops.operation import Order
-from cortex.sessions.kept import captured, turn_vectors, turns
+from cortex.sessions.kept import captured, turn_links, turn_vectors, turns
+from cortex.sessions.kept.hidden_turns import MarkChange
+from cortex.sessions.kept.turn_links import TurnLink
 from cortex.sessions.kept.turns import TurnText
 
 _DAY_SECONDS = 86_400
@@ -30,6 +35,8 @@ _EMBEDDED_TOGETHER = 16
 # The actor of the `erase` entries of turns that are too old or too many. The user has not taken those back.
 EXPIRY_ACTOR = "retention"
 _OF_PROJECTS = f"FROM project AS p CROSS JOIN revision AS r ON r.project_id = p.id AND r.type = '{turns.TYPE}'"
+
+BATCH_MARKS = 1_000
 
 
 class TurnChange(msgspec.Struct, frozen=True):
@@ -179,3 +186,36 @@ async def embed_turns(ctx: Context, *, seconds: float) -> int:
                 partial(turn_vectors.store_vectors, embedder=model, fact_ids=fact_ids, vectors=vectors)
             )
     return len(rows)
+
+
+# Writes the marks of agent sessions. `ctx` is always the context of the private database.
+
+
+class SessionsMarked(Command[None], frozen=True, kw_only=True, tag="sessions_marked"):
+    """The command that links facts to their turns, and records withdrawals and what a rewind has changed."""
+
+    order: ClassVar[Order] = "local"
+
+    links: tuple[TurnLink, ...] = ()
+    records: tuple[Record, ...] = ()
+    changes: tuple[MarkChange, ...] = ()
+
+    def apply(self, tx: Tx, log: LogAppender) -> None:
+        turn_links.write_links(tx, log, self.links)
+        withdrawal_records.write_records(tx, log, self.records)
+        for change in self.changes:
+            marks.write_mark(tx, log, change.mark, change.id, change.project, change.value)
+            if change.mark == REWOUND and not change.value:
+                derived_data.queue_unembedded(tx, change.id)
+
+
+async def link_turns(ctx: Context, links: Sequence[TurnLink], changes: Sequence[MarkChange] = ()) -> None:
+    if links or changes:
+        await ctx.journal.commit(
+            SessionsMarked(actor=ctx.caller.actor, at=ctx.now(), links=tuple(links), changes=tuple(changes))
+        )
+
+
+async def record_withdrawals(ctx: Context, records: Sequence[Record]) -> None:
+    for batch in batched(records, BATCH_MARKS):
+        await ctx.journal.commit(SessionsMarked(actor=ctx.caller.actor, at=ctx.now(), records=batch))

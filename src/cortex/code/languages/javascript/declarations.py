@@ -10,8 +10,7 @@ from cortex.code.form import keys
 from cortex.code.form.expressions import CALL_SIGNATURES, GUARDED, GUARDED_RECEIVER, OPAQUE, OPTIONAL, SignatureExpr
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import NameBinding, ScopeFlag, Visibility
-from cortex.code.languages.comments import read_doc_comment
-from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
+from cortex.code.languages.comments import lower_doc_type, read_doc_comment, read_doc_types
 from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
 from cortex.code.languages.javascript.conditions import Conditions
 from cortex.code.units import TYPE_KINDS, Unit

@@ -9,8 +9,7 @@ from cortex.code.form.expressions import OPAQUE
 from cortex.code.form.keys import join_names
 from cortex.code.form.lowering import Lowering, list_code_children
 from cortex.code.form.scopes import ScopeFlag
-from cortex.code.languages.comments import read_doc_comment
-from cortex.code.languages.doc_types import lower_doc_type, read_doc_types
+from cortex.code.languages.comments import lower_doc_type, read_doc_comment, read_doc_types
 from cortex.code.languages.expression_lowering import ExpressionLowering, find_children
 from cortex.code.languages.library import split_names
 from cortex.code.languages.php.rules import PhpRules

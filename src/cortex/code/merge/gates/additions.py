@@ -7,7 +7,6 @@ from itertools import product
 
 from cortex.code.merge.deadline import check_deadline
 from cortex.code.merge.gates.outline import NamePath, Occurrence, Outline, read_literal
-from cortex.code.merge.gates.registrations import list_command_words, list_route_calls
 from cortex.code.merge.tokens import quote_code, strip_layout
 from cortex.code.merge.tree.entries.model import can_routes_overlap
 from cortex.code.merge.tree.kinds import DATA_LANGUAGES, ENUM_BODIES
@@ -47,6 +46,17 @@ _BEAN = re.compile(rb"@Bean\b")
 _QUALIFIER = re.compile(rb'@(Qualifier|Named|Primary|Profile|Conditional\w*)\b|@Bean\(\s*(["{\[]|name\b|value\b)')
 _KOTLIN_RESULT = re.compile(rb"\s*(?::([^={]+)|=\s*([A-Z]\w*))")
 _METHODS = re.compile(rb"\b(GET|POST|PUT|PATCH|DELETE)\b")
+
+_CALL = re.compile(rb"(\$?\b\w+)(?:\(\))?(?:\.|::|->)(\w+)\(((?:[^()\n]|\n(?=\s*[\"'`]))*)")
+_QUOTED = re.compile(rb"""["'`]([^"'`\n]*)["'`]""")
+# Require a handler after the path, to exclude HTTP client calls such as `get("/a")`.
+_PATH_AND_HANDLER = re.compile(rb"""\s*["'`](?:([A-Z]+) )?(/[^"'`\n]*)["'`]\s*,\s*+(?!\{|\w+\s*=[^>])""")
+_CALLED_VERB = re.compile(rb"(?i)(?:map)?(get|post|put|patch|delete|head|options)")
+_ANY_CALLED_VERB = re.compile(rb"(?i)all|any|route|handle(func)?|add_(api_)?route|add_url_rule")
+_OPTION = re.compile(rb"(?i)add_?(argument|option)|(required)?option")
+_CALLED_COMMAND = re.compile(rb"(?i)add_?(parser|command)|command")
+_GO_FLAG = re.compile(rb"(Bool|String|U?[Ii]nt|Float|Duration)(64|Slice|Array)?(Var)?(P)?")
+_FLAG = re.compile(rb"(?<![\w-])--?\w[\w-]*")
 
 
 def find_competing_additions(outlines: Three[Outline]) -> Iterator[Unmergeable]:
@@ -152,7 +162,7 @@ def _collect_names(outlines: Three[Outline], side: Outline) -> dict[tuple[NamePa
         if command := _COMMAND.match(each.node.text):  # Without a name, click and Typer use the function's.
             claims[(command[1],), b"command " + (command[2] or each.owner[-1].replace(b"_", b"-"))] = each.owner
     for path, text in _list_new_code(outlines, side):
-        claims |= {((), word): path for word in list_command_words(text)}
+        claims |= {((), word): path for word in _list_command_words(text)}
     for path in side.declarations.keys() - base.declarations.keys():
         if numbered := _MIGRATION.search(path[-1]):
             claims[path[:-1], b"migration " + numbered[1]] = path
@@ -244,7 +254,7 @@ def _list_routes(outlines: Three[Outline], side: Outline) -> Iterator[tuple[Name
             yield each.owner, *route
     if side.root.language not in DATA_LANGUAGES:
         for path, code in _list_new_code(outlines, side):
-            yield from ((path, *route) for route in list_route_calls(code))
+            yield from ((path, *route) for route in _list_route_calls(code))
         for each in _list_own(outlines, side, side.literals):
             if (text := read_literal(each.node)).startswith(b"/") and each.node.parent:
                 yield each.owner, set(), text
@@ -284,3 +294,31 @@ def _is_built_by_position(root: MergeNode, name: bytes) -> bool:
     opening = {"python": rb"\(", "go": rb"\{(?:\s*\{)?"}.get(root.language, rb"(?:\s+\w+(?:\[\w*\])?\s*=?)?\s*\{")
     unnamed = rb"\s*+(?![./\s{})]|\w+\s*[:=])[^;{}()\n]*[,})(]"
     return re.search(rb"(?<!class )\b" + re.escape(name) + opening + unnamed, root.source) is not None
+
+
+def _list_route_calls(text: bytes) -> Iterator[tuple[set[bytes], bytes]]:
+    """Yield the HTTP methods (empty for any method) and the path of each route."""
+    for _, method, arguments in _list_shared_calls(text):
+        verb = _CALLED_VERB.fullmatch(method)
+        if (verb or _ANY_CALLED_VERB.fullmatch(method)) and (route := _PATH_AND_HANDLER.match(arguments)):
+            name = verb[1].upper() if verb else route[1]
+            yield {name} if name else set(), route[2]
+
+
+def _list_command_words(text: bytes) -> Iterator[bytes]:
+    for receiver, method, arguments in _list_shared_calls(text):
+        strings: list[bytes] = _QUOTED.findall(arguments)
+        if _OPTION.fullmatch(method):
+            yield from (flag for each in strings if each.startswith(b"-") for flag in _FLAG.findall(each))
+        elif _CALLED_COMMAND.fullmatch(method) and strings and receiver != b"exec":
+            yield b"command " + strings[0].partition(b" ")[0]
+        elif receiver in {b"flag", b"pflag"} and (flag := _GO_FLAG.fullmatch(method)):
+            yield from (b"-" + name for name in strings[: 2 if flag[4] else 1] if name)
+
+
+def _list_shared_calls(text: bytes) -> Iterator[tuple[bytes, bytes, bytes]]:
+    """Yield calls on objects created outside `text`. A router that a test creates for itself cannot conflict."""
+    created = set(re.findall(rb"(\$?\b\w+)\s*:?=(?![=>])", text))
+    for call in _CALL.finditer(text):
+        if call[1] not in created:
+            yield call[1], call[2], call[3]

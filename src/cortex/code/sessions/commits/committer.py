@@ -1,40 +1,55 @@
-"""The steps of a merge that creates commits: drafting them, running git's hooks, and moving the branch."""
+"""The steps of a merge that creates commits: drafting them, running git's hooks, and updating the checkout."""
 
+import os
 import shlex
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec.structs import replace
 
 from cortex.base.plurals import format_count
 from cortex.base.system.invocation import ENVIRON
+from cortex.code.commands.scratch import export_files
 from cortex.code.context import JobContext
-from cortex.code.journal import branch_moves
-from cortex.code.journal.branch_moves import JournaledMove
+from cortex.code.journal import branch_moves, targets
+from cortex.code.journal.branch_moves import JournaledMove, read_index
+from cortex.code.journal.large_files import LargeFile, read_stamp, sync_file
+from cortex.code.merge.worktree.drafts import DraftTree
 from cortex.code.merge.worktree.file_merger import FileMerger
 from cortex.code.model import CodeSession
 from cortex.code.sessions import own_commits, sides, submodules
-from cortex.code.sessions.commits import checkouts, hooks
+from cortex.code.sessions.commits import hooks
+from cortex.code.sessions.commits.final_files import make_entangled_error
 from cortex.code.sessions.commits.scratch_repository import Entries, ScratchRepository
 from cortex.code.sessions.commits.series import Series, SeriesDrafter, name_commit
 from cortex.code.sessions.commits.versions import VersionMerger
+from cortex.code.sessions.folders import have_same_content
 from cortex.code.sessions.history import find_shared_commit, list_commits
 from cortex.code.sessions.jobs import MergeSession
+from cortex.code.sessions.passed_paths import select_uncommitted
 from cortex.code.sessions.planning import MergePlan, require_target
 from cortex.code.sessions.results import SessionMerge
+from cortex.code.sessions.sides import list_sparse_files
+from cortex.code.sessions.submodules import has_submodule
 from cortex.code.sessions.unfinished import require_finished
 from cortex.code.trees.disk_tree import DiskTree
 from cortex.code.trees.model import name_some
 from cortex.code.trees.remotes import read_remotes
 from cortex.code.trees.tree import Tree
 from cortex.code.workspaces.workspace import Workspace
-from cortex.errors import Conflict, Forbidden, Invalid, Unavailable
-from cortex.git.model import SUBMODULE, PathChange, compare_files
-from cortex.git.program import Git
+from cortex.code.writing.disk import check_destinations
+from cortex.errors import Conflict, Forbidden, Invalid, TooLarge, Unavailable
+from cortex.git import paths
+from cortex.git.blobs import hash_blob
+from cortex.git.model import SUBMODULE, FileEntry, PathChange, compare_files
+from cortex.git.program import Git, GitHead
 
 _REVISION_CHARS = 16
+
+REFRESH_INDEX = ("-c", f"core.hooksPath={os.devnull}", "update-index", "-q", "--unmerged", "--refresh")
 
 
 class _PlanInto(Protocol):
@@ -112,9 +127,9 @@ class Committer:
             return plan._replace(notes=[*plan.notes, "Nothing is committed, since the target is not a git worktree."])
         plan = self._plan_with_pulled(workspace, trees.tree, checkout, plan_into) or plan_into(into, with_commits=True)
         if self._job.branch:
-            self._undecided = checkouts.dismiss_uncommitted_conflicts(workspace, plan, checkout)
+            self._undecided = _dismiss_uncommitted_conflicts(workspace, plan, checkout)
         self._own_plan = plan
-        return checkouts.aim_plan(plan, checkout)
+        return _aim_plan(plan, checkout)
 
     def draft(self, workspace: Workspace, plan: MergePlan) -> MergePlan:
         """Draft the commits of a plan without conflicts. If hooks have changed their files, add that to the plan."""
@@ -141,7 +156,7 @@ class Committer:
                 raise Conflict(message, "update the session and run the hooks there, then preview the merge again")
             if self._job.branch or not edits:
                 return plan
-            return checkouts.add_hook_edits(merger, self._get_repository(), plan, edits, self.tip)
+            return _add_hook_edits(merger, self._get_repository(), plan, edits, self.tip)
 
     def create(self) -> None:
         """Run git for each draft. Do not hold the workspace lock."""
@@ -179,7 +194,7 @@ class Committer:
     def export_tip(self, plan: MergePlan, folder: Path) -> list[str]:
         """Write the files that the branch gets, for a check. Return the paths that are left out."""
         with _translate_errors():
-            return checkouts.export_commit(self._get_repository(), plan, self.tip, folder) if self.tip else []
+            return _export_commit(self._get_repository(), plan, self.tip, folder) if self.tip else []
 
     def list_passed(self) -> list[PathChange]:
         """Return the changes of the created commits that are not in the plan."""
@@ -214,10 +229,10 @@ class Committer:
             detach=plan.session.folder if name and name == plan.trees.tree.head.branch else None,
         )
         with self._open_merger(workspace) as merger:
-            index = None if name else checkouts.plan_index(merger, repository, move.old, tip)
+            index = None if name else _plan_index(merger, repository, move.old, tip)
             if not name:
                 large = [change for change in self.list_passed() if change.path in plan.passed.large]
-                move = replace(move, large_files=checkouts.stage_large_files(workspace, repository, plan, large, tip))
+                move = replace(move, large_files=_stage_large_files(workspace, repository, plan, large, tip))
             repository.export_objects(
                 tip, (one.new.blob for one in index or () if one.new and one.new.mode != SUBMODULE)
             )
@@ -254,7 +269,7 @@ class Committer:
             return []
         git = self._repository.origin
         with suppress(Unavailable):  # another git command holds the index, and the next one refreshes it anyway
-            git.run(*checkouts.REFRESH_INDEX, writing=self._environ)
+            git.run(*REFRESH_INDEX, writing=self._environ)
         try:
             return hooks.run_later_hooks(self._ctx, git, self._environ)
         except (OSError, Unavailable) as error:
@@ -292,7 +307,7 @@ class Committer:
             return None
         require_finished(checkout, "merge")
         with _translate_errors():
-            ahead = checkouts.build_pulled_tree(workspace, self._open_repository(workspace, checkout), checkout, pulled)
+            ahead = _build_pulled_tree(workspace, self._open_repository(workspace, checkout), checkout, pulled)
         plan = plan_into(ahead, with_commits=True) if ahead else None
         # A preview without `commit` shows the result without the pulled commits.
         return plan if plan and self._job.expected_result in {None, plan.result.revision} else None
@@ -309,7 +324,7 @@ class Committer:
             raise Conflict(f"{plan.session.name} has no work for a branch", "end it with `cortex session abandon`")
         return series
 
-    def _list_edits(self, workspace: Workspace, expected: Entries) -> list[checkouts.HookEdit]:
+    def _list_edits(self, workspace: Workspace, expected: Entries) -> list[HookEdit]:
         """Return the files that the created commits leave in another version than `expected`."""
         assert self._own_plan is not None
         assert self._series is not None
@@ -318,7 +333,7 @@ class Committer:
         start = workspace.trees.open_commit(self._series.start).files
         changes = self._get_repository().list_changes(self._series.start, self._created.commits[-1].id)
         actual = {path: start.get(path) for path in expected} | {change.path: change.new for change in changes}
-        edits = (checkouts.HookEdit(path, expected.get(path, start.get(path)), new) for path, new in actual.items())
+        edits = (HookEdit(path, expected.get(path, start.get(path)), new) for path, new in actual.items())
         opaque = self._own_plan.passed.opaque
         return [
             edit
@@ -352,7 +367,7 @@ def _read_replaced_branch(git: Git, plan: MergePlan, name: str) -> str | None:
     return commit
 
 
-def _name_edits(edits: list[checkouts.HookEdit]) -> str:
+def _name_edits(edits: list[HookEdit]) -> str:
     return name_some([edit.path for edit in edits])
 
 
@@ -383,3 +398,163 @@ def _choose_remote(git: Git, branch: str | None) -> str | None:
     remotes = git.run("remote").split()
     wanted = (config.get("remote.pushdefault"), config.get(f"branch.{branch}.remote"), "origin", *remotes)
     return next((remote for remote in wanted if remote in remotes), None)
+
+
+class HookEdit(NamedTuple):
+    """A file that the commits have in another version than planned, because of a hook or of git's replay."""
+
+    path: str
+    planned: FileEntry | None
+    committed: FileEntry | None
+
+
+def _build_pulled_tree(
+    workspace: Workspace, repository: ScratchRepository, checkout: DiskTree, pulled: str
+) -> Tree | None:
+    """Return the checkout as a fast-forward would leave it, or None if uncommitted or huge files are in the way."""
+    changes = repository.list_changes(checkout.head.commit, pulled)
+    changes = [one for one in changes if not has_submodule(one.old, one.new)]
+    dirty = {change.path for change in workspace.changes(checkout)}
+    if any(
+        one.path in dirty
+        or paths.printable(one.path) != one.path
+        or (one.path not in checkout.files and targets.read_status(checkout.root / one.path))
+        for one in changes
+    ):
+        return None
+    tree = DraftTree(checkout)
+    tree.root, tree.head = checkout.root, GitHead(checkout.head.branch, pulled)
+    visible = {one.path: one.new for one in changes if one.path in checkout.files or not checkout.is_hidden(one.path)}
+    return None if _put_stored(repository, tree, visible, pulled) else tree
+
+
+def _aim_plan(plan: MergePlan, checkout: DiskTree) -> MergePlan:
+    """Turn a plan for a stand-in of the checkout into one for the checkout itself."""
+    if plan.target is checkout:
+        return plan
+    return plan._replace(
+        trees=plan.trees._replace(target=checkout),
+        target=checkout,
+        target_revision=checkout.revision,
+        changes=compare_files(checkout.files, plan.result.files),
+    )
+
+
+def _dismiss_uncommitted_conflicts(workspace: Workspace, plan: MergePlan, checkout: DiskTree) -> set[str]:
+    """Drop the conflicts in files with uncommitted work, which a new branch does not get, and return those files."""
+    dirty = {change.path for change in workspace.changes(checkout)} if plan.decisions.open else set()
+    dismissed = [
+        conflict
+        for conflict in plan.decisions.open
+        if conflict.path in dirty and "theirs" in conflict.choices and conflict.kind not in {"unconfirmed", "manual"}
+    ]
+    plan.decisions.open[:] = [conflict for conflict in plan.decisions.open if conflict not in dismissed]
+    return {conflict.path for conflict in dismissed}
+
+
+def _add_hook_edits(
+    merger: VersionMerger, repository: ScratchRepository, plan: MergePlan, edits: list[HookEdit], tip: str | None
+) -> MergePlan:
+    """Apply the changes of git and its hooks to the result too, so that the checkout matches the commits."""
+    checkout = plan.target
+    assert isinstance(checkout, DiskTree)
+    edits = [edit for edit in edits if edit.path in plan.result.files or not checkout.is_hidden(edit.path)]
+    current = merger.store(plan.result, [edit.path for edit in edits], [])
+    merged = {edit.path: merger.merge(edit.path, edit.planned, current[edit.path], edit.committed) for edit in edits}
+    if clashing := [path for path, version in merged.items() if not version.is_clean]:
+        raise Conflict(
+            f"cannot commit: git or a hook changed {name_some(clashing)}, where the target has uncommitted work",
+            "commit or stash that work first; nothing was changed",
+        )
+    result = DraftTree(plan.result)
+    if oversized := _put_stored(repository, result, {path: version.entry for path, version in merged.items()}, tip):
+        raise TooLarge(f"cannot commit: a git hook wrote {name_some(oversized)}, which is too large to merge")
+    return plan._replace(result=result, changes=compare_files(checkout.files, result.files))
+
+
+def _export_commit(repository: ScratchRepository, plan: MergePlan, tip: str, folder: Path) -> list[str]:
+    """Check out a commit in `folder`, with the submodules that are on this machine. Return the paths left out."""
+    files = {change.path: change.new for change in repository.list_changes(None, tip) if change.new}
+    sparse = list_sparse_files(plan.target) - plan.result.files.keys()
+    repository.export_files(tip, files.keys() - sparse, folder)
+    worktrees = [tree.git for tree in (plan.target, plan.trees.tree) if isinstance(tree, DiskTree) and tree.git]
+    left_out = []
+    for path, entry in files.items():
+        if entry.mode != SUBMODULE or path in sparse:
+            continue
+        clones = (git.open_submodule(path) for git in worktrees)
+        clone = next((one for one in clones if one and one.find_commit(entry.blob)), None)
+        if clone is None:
+            left_out.append(path)
+            continue
+        with closing(clone):
+            inner = Tree("", path, "commit", clone.read_blob)
+            inner.replace_files({f"{path}/{name}": one for name, one in clone.list_commit(entry.blob).items()})
+            left_out += export_files(folder, inner.files, inner.read)
+    return left_out
+
+
+def _stage_large_files(
+    workspace: Workspace, repository: ScratchRepository, plan: MergePlan, changes: list[PathChange], tip: str
+) -> list[LargeFile]:
+    """Check out large files in the scratch folder. Raises Conflict if they would replace uncommitted work."""
+    checkout = plan.target
+    assert isinstance(checkout, DiskTree)
+    changes = [one for one in changes if one.path in checkout.files or not checkout.is_hidden(one.path)]
+    if not changes:
+        return []
+    root = checkout.root
+    check_destinations(workspace, root, changes)
+    stamps = {change.path: read_stamp(root, change.path) for change in changes}
+    # This comes after the stamps, so that no edit goes unnoticed by both.
+    entangled = {
+        path
+        for path in stamps.keys() & checkout.files.keys()
+        if targets.read_file(root, path, checkout.algorithm)[0] != checkout.files[path]
+    }
+    entangled |= select_uncommitted(workspace, checkout, stamps)
+    folder = repository.folder / "large"
+    repository.export_files(tip, (change.path for change in changes if change.new), folder)
+    files = []
+    for change in changes:
+        path = change.path
+        if change.new:
+            sync_file(folder / path)
+        is_blocked = change.old is None and targets.find_obstacle(root, path, ())
+        if is_blocked and not have_same_content(root / path, folder / path):
+            entangled.add(path)
+        files.append(LargeFile(path, str(folder / path) if change.new else None, stamps[path]))
+    if entangled:
+        raise make_entangled_error(sorted(entangled), "uncommitted")
+    return files
+
+
+def _plan_index(merger: VersionMerger, repository: ScratchRepository, old: str | None, new: str) -> list[PathChange]:
+    """Return the changes to git's index that keep the user's staged work on top of the new commits."""
+    index = read_index(repository.origin)
+    changes = []
+    entangled = []
+    for change in repository.list_changes(old, new):
+        staged = index[change.path][1] if change.path in index else None
+        merged = merger.merge(change.path, change.old, staged, change.new)
+        entangled += [] if merged.is_clean else [change.path]
+        changes.append(PathChange(change.path, staged, merged.entry))
+    remaining = (index.keys() - {one.path for one in changes}) | {one.path for one in changes if one.new}
+    # Git would silently drop a staged file that is in the way of a new folder, and the reverse.
+    entangled += sorted(remaining.intersection(folder for path in remaining for folder in paths.ancestors(path)))
+    if entangled:
+        raise make_entangled_error(entangled, "staged")
+    return changes
+
+
+def _put_stored(repository: ScratchRepository, tree: DraftTree, entries: Entries, commit: str | None) -> list[str]:
+    """Put stored versions into a tree as git would check them out. Return the files that are too large."""
+    present = {path: entry for path, entry in entries.items() if entry}
+    for path in entries.keys() - present.keys():
+        tree.remove_file(path)
+    contents = repository.load_files(present, commit)
+    for path, content in contents.items():
+        if content is not None:
+            entry = FileEntry(hash_blob(content, repository.algorithm), present[path].mode)
+            tree.put_file(path, entry, partial(bytes, content))
+    return [path for path, content in contents.items() if content is None]

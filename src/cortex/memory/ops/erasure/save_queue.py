@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from msgspec import structs
 
 from cortex.base.system import files
 from cortex.errors import Unavailable
@@ -35,8 +34,7 @@ def queue_rebuild(settings: Settings, episode: Fact) -> None:
     folder = settings.home / "hooks" / "waiting"
     if episode.retired_at is not None or episode.source is None or not folder.parent.is_dir():
         return
-    shared = structs.replace(settings, db=state_files.locate_shared_database(settings))
-    flags = {**shared.place.flags, "project": episode.project, "agent": episode.actor}
+    flags = {**settings.place.flags, "project": episode.project, "agent": episode.actor}
     entry = dict.fromkeys(("folder", "transcript", "prompt", "answer"), "")
     ending = str(episode.key).removeprefix(kept_sessions.KEY_PREFIX)
     fields = {"host": episode.source, "session": ending, "flags": flags, "is_rebuild": True, "is_abandoned": True}
@@ -76,7 +74,7 @@ def _clean_queue_entry(settings: Settings, path: Path, clean: TextCleaner) -> No
     except msgspec.DecodeError:
         return
     flags = entry.get("flags", {})
-    database = str(state_files.locate_shared_database(settings))
+    database = str(settings.place.db)
     if flags.get("db", database) != database:
         return
     cleaned = entry | {name: clean(entry, entry[name]) for name in entry.keys() & {"text", "prompt", "answer"}}

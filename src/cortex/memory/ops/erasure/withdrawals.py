@@ -38,7 +38,7 @@ from cortex.sessions.kept import captured, conversations, kept_sessions, recent_
 from cortex.sessions.kept.recent_sessions import RecentSession
 from cortex.sessions.kept.turn_links import TurnLink
 from cortex.sessions.kept.turns import TurnText
-from cortex.sessions.ops import kept_turns, session_marks
+from cortex.sessions.ops import kept_turns
 from cortex.settings import Settings
 from cortex.settings.project_detection import USER
 
@@ -92,9 +92,9 @@ async def record(erasure: Erasure) -> None:
         except CortexError as error:  # The database is lost, or this machine has no writable folder.
             erasure.outcome.errors["withdrawals"] = error
     if planned.records and stores.private is not None:
-        for links in batched(planned.links, session_marks.BATCH_MARKS):  # only a turn that is not erased yet has them
-            await session_marks.link_turns(stores.private.ctx, links)
-        await session_marks.record_withdrawals(stores.private.ctx, planned.records)
+        for links in batched(planned.links, kept_turns.BATCH_MARKS):  # only a turn that is not erased yet has them
+            await kept_turns.link_turns(stores.private.ctx, links)
+        await kept_turns.record_withdrawals(stores.private.ctx, planned.records)
         erasure.recorded += planned.records
     while erasure.rebuilt:
         _queue_rebuild(stores.settings, erasure.rebuilt.pop())
@@ -260,7 +260,7 @@ async def settle_erasure(erasure: Erasure) -> None:
         error.hint = "the next `cortex forget` of any fact tries again"
         raise
     if position > settled:
-        await session_marks.record_withdrawals(private, [withdrawal_records.make_settled(position)])
+        await kept_turns.record_withdrawals(private, [withdrawal_records.make_settled(position)])
     await _explain_copies(erasure)
 
 

@@ -13,7 +13,6 @@ from cortex.documents.stored import file_parts
 from cortex.memory.erasure.forgotten_lines import DELETE_HASH, ForgottenLines
 from cortex.memory.model import RevisionContent
 from cortex.ops.context import Context
-from cortex.settings.state_files import locate_shared_database
 
 # A learned hash belongs in the database that has the hash of the whole entry.
 _ADD_LEARNED = "INSERT OR IGNORE INTO forgotten_part SELECT ?1, ?2 FROM forgotten_part WHERE mark = ?3 AND fact_id = ?2"
@@ -58,7 +57,7 @@ async def _write_both(ctx: Context, statement: str, rows: Sequence[tuple[bytes |
 @contextmanager
 def open_counterpart(ctx: Context, *, writes: bool = False) -> Iterator[Tx | None]:
     """Connect to the other database of this memory, if it exists. A caller with an API key has only the shared one."""
-    path = locate_shared_database(ctx.settings) if ctx.settings.is_private_file else ctx.settings.private_db
+    path = ctx.settings.place.db if ctx.settings.is_private_file else ctx.settings.private_db
     if not ctx.caller.grant.is_owner or stat_or_none(path) is None:
         yield None
         return

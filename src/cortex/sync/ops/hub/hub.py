@@ -28,7 +28,7 @@ from cortex.ops.context import Context
 from cortex.ops.operation import Access, Cli, Operation, Remote, Request, Serving, Steps, Terminal, operation
 from cortex.settings.connections import refuse_replication
 from cortex.sync.exchange import heads
-from cortex.sync.ops.hub import admit, exchange, hub_status, leaving, repair_clock, verdicts
+from cortex.sync.ops.hub import exchange, hub_status, leaving, repair_clock, skipping, verdicts
 from cortex.sync.ops.hub.hub_status import (
     HUB,
     HubAddress,
@@ -532,7 +532,7 @@ OPERATIONS: tuple[Operation, ...] = (
     enable_private,
     sharing.share_private,
     read_hub_info,
-    admit.admit_entries,
+    skipping.admit_entries,
     repair_clock.repair_clock,
     verdicts.list_verdicts,
 )

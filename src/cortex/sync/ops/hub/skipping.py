@@ -1,11 +1,13 @@
-"""Reverses the entries that an admin chose to skip. They stay in their log, so that every node can verify the log."""
+"""Admits or skips a device's refused entries. Skipped ones stay in their log, so that every node can verify the log."""
 
 from functools import partial
-from typing import Any, ClassVar
+from typing import Annotated, Any, ClassVar
 
-from msgspec import structs
+from msgspec import Meta, structs
 
+from cortex.base.result import Result
 from cortex.db.connect import Tx, query_value
+from cortex.errors import Conflict, NotFound
 from cortex.ledger.chain import LogAppender
 from cortex.ledger.encoding import REVISION_KINDS, compute_fact_digest
 from cortex.ledger.fact_fields import FACT_FIELDS
@@ -18,7 +20,7 @@ from cortex.memory.state_records import DEVICES, SkippableEntry
 from cortex.memory.versions import moves
 from cortex.ops.context import Context
 from cortex.ops.journal import Command
-from cortex.ops.operation import Order
+from cortex.ops.operation import Access, Cli, Order, Request, operation
 from cortex.sync.exchange.messages import LogRange
 from cortex.sync.state import devices
 
@@ -166,3 +168,71 @@ def _find_arrived(tx: Tx, device: str) -> list[SkippableEntry]:
 def _mark_done(tx: Tx, device: str, done: set[SkippableEntry]) -> None:
     record = devices.read_record(tx, device)
     DEVICES.write(tx, device, structs.replace(record, skipped=[e for e in record.skipped if e not in done]))
+
+
+class AdmittedEntries(Result, frozen=True, kw_only=True):
+    """The number of entries that the hub will admit or skip at the device's next sync.
+
+    `unreviewed` counts the admitted entries that change a reviewed project. They take effect without review.
+    """
+
+    device: str
+    admitted: int = 0
+    skipped: int = 0
+    unreviewed: int = 0
+
+
+class AdmitEntries(Request[AdmittedEntries], frozen=True, kw_only=True):
+    """Admit a device's refused entries."""
+
+    device: Annotated[str, Meta(description="The name of the device's API key.", min_length=1, max_length=256)]
+    skip: Annotated[
+        bool, Meta(description="Resume the device's sync, but undo the changes in the refused entries.")
+    ] = False
+
+
+@operation(
+    "hub.admit",
+    effect="write",
+    runs_on="server",
+    order="local",
+    file="needed",
+    method="admit_entries",
+    cli=(Cli("hub admit DEVICE"),),
+    http=("POST /v1/hub/admit",),
+    access=Access(scope="admin", allows_tokens=False),
+)
+async def admit_entries(ctx: Context, request: AdmitEntries) -> AdmittedEntries:
+    """Accept a device's refused entries at its next sync.
+
+    Run this on the hub. Without `--skip`, changes to a reviewed project are admitted without review, in your name.
+    """
+    from cortex.trust.ops.admission import project_policy  # a device's commands import this module too
+
+    def admit(tx: Tx) -> AdmittedEntries:
+        record = devices.read_record(tx, request.device)
+        entries = [entry for refusal in record.refusals.values() for entry in refusal.entries]
+        if not entries:
+            raise NotFound(f"no entry of {request.device!r} can be admitted", "`cortex hub status` lists the devices")
+        skips = dict.fromkeys(one for refusal in record.refusals.values() for one in refusal.skippable)
+        if request.skip and len(skips) < len(entries):
+            raise Conflict(
+                "cannot skip: the refused entries include personal data, an admission, or an irreversible rename",
+                "admit them without --skip, or revoke the device's API key",
+            )
+        reviewed = dict.fromkeys(entry for refusal in record.refusals.values() for entry in refusal.reviewed)
+        if reviewed:
+            project_policy.require_maintainer(ctx, "admit or skip a device's changes to a reviewed project")
+        # The last decision wins: admitting cancels an earlier `--skip` of the same entries.
+        others = [one for one in record.skipped if one not in skips]
+        record = structs.replace(record, skipped=[*others, *skips] if request.skip else others)
+        unmarked = [(entry, admitter) for entry, admitter in record.unmarked if entry not in reviewed]
+        if not request.skip:
+            unmarked += [(entry, project_policy.name_maintainer(ctx)) for entry in reviewed]
+        admitted = sorted({*record.admitted, *entries})
+        DEVICES.write(tx, request.device, structs.replace(record, admitted=admitted, unmarked=unmarked))
+        if request.skip:
+            return AdmittedEntries(device=request.device, skipped=len(entries))
+        return AdmittedEntries(device=request.device, admitted=len(entries), unreviewed=len(reviewed))
+
+    return await ctx.database.write(admit)

@@ -1,11 +1,11 @@
 """The list of operations on the ledger of facts."""
 
 from cortex.ops.operation import Operation
-from cortex.trust.ops.ledger import checkpoints, growth, ledger, verify_external
+from cortex.trust.ops.ledger import growth, ledger, verify_external
 
 OPERATIONS: tuple[Operation, ...] = (
     ledger.checkpoint,
-    checkpoints.list_checkpoints,
+    ledger.list_checkpoints,
     ledger.verify,
     growth.prove_growth,
     ledger.accept,

@@ -16,8 +16,8 @@ from cortex.trust.ops.verification.votes_log import VoteTask, VoteVerification
 from cortex.trust.votes import log as logs
 from cortex.trust.votes.receipts import comparison
 from cortex.trust.votes.receipts.comparison import OutsideEvidence, ReceiptPlace, ReceiptsChecked, SuspectReceipts
-from cortex.trust.votes.receipts.reader import PlacedReceipt, ReceiptsReading
 from cortex.trust.votes.receipts.receipt import AgentReceipt
+from cortex.trust.votes.receipts.receipt_file import PlacedReceipt, ReceiptsReading
 
 
 @dataclass(slots=True)

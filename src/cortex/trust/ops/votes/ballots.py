@@ -38,7 +38,7 @@ from cortex.trust.votes.events import Ballot, Signed
 from cortex.trust.votes.keys import agent_keys
 from cortex.trust.votes.keys.keyring import EventSigner
 from cortex.trust.votes.log import Log
-from cortex.trust.votes.receipts import reader, receipt_file
+from cortex.trust.votes.receipts import receipt_file
 from cortex.trust.votes.receipts.receipt import AgentReceipt, sign
 
 _ASK_FOR_REASON = "why is it wrong? Vote -1 again with a reason: search and recall then show it on the fact's line"
@@ -415,5 +415,5 @@ async def _add_promise(ctx: Context, counted: CountedVote, decided: DecidedVote,
 
 def save_receipt(path: Path, receipt: AgentReceipt, *, again: bool) -> None:
     """Append a receipt to the agent's file. For a repeated vote (`again`), do so only if the file lacks it."""
-    if not again or reader.lacks_ballot(path, receipt.id, receipt.idx, receipt.leaf):
+    if not again or receipt_file.lacks_ballot(path, receipt.id, receipt.idx, receipt.leaf):
         receipt_file.append(path, receipt)
