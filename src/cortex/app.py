@@ -291,9 +291,10 @@ def _open_device_loop(context: Context) -> Syncing:
 
 
 def _open_side_loop(context: Context) -> Syncing:
-    from cortex.sync.membership.side_sync import open_side_loop  # a single node never imports it
+    from cortex.sync.membership.side_sync import open_side_loop  # a single node never imports these
+    from cortex.sync.rounds.loop import SyncLoop
 
-    return open_side_loop(context)
+    return open_side_loop(context, SyncLoop)
 
 
 def _open_relay(database: Database) -> ClusterOrder:

@@ -2,6 +2,7 @@
 
 import json
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -15,6 +16,7 @@ from nodes import Node, run_server
 
 # The key of each request to the embedder. The node and the commands have different ones.
 ASKED_BY: list[str] = []
+EMBEDDED: list[str] = []
 
 pytestmark = pytest.mark.xdist_group("beside_node")
 
@@ -23,6 +25,9 @@ class Embedder(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         ASKED_BY.append(self.headers["authorization"].removeprefix("Bearer "))
         texts = json.loads(self.rfile.read(int(self.headers["content-length"])))["input"]
+        EMBEDDED.extend(texts)
+        if "slowly" in texts[0]:
+            time.sleep(0.3)  # longer than the server waits between its looks for new facts
         data = [{"index": n, "embedding": [text.count(c) + 0.5 for c in "aeioustn"]} for n, text in enumerate(texts)]
         self.send_response(200)
         self.end_headers()
@@ -83,6 +88,15 @@ def test_server_embeds_a_commands_fact() -> None:
     wait_for("the fact's vector", lambda: cortex("status")["pending"] == 0)
 
     assert set(ASKED_BY) == {"node"}
+
+
+def test_import_and_the_server_embed_no_text_twice() -> None:
+    Path("slow.md").write_text("".join(f"# Part {n}\nMachine {n} starts slowly in hall {n * 7}\n" for n in range(200)))
+
+    assert cortex("import", "slow.md", "--project", "slow")["pending"] == 0
+
+    texts = [text for text in EMBEDDED if "slowly" in text]
+    assert len(texts) == 200
 
 
 def test_personal_preference_is_recognised() -> None:

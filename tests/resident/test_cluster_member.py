@@ -60,3 +60,6 @@ def test_store_on_a_member_ends_only_once_a_peer_has_it(machine: Machine, tmp_pa
 
         copies = [fact["content"] for peer in peers for fact in peer.run("list", "--project", "work")["facts"]]
         assert TEXT in copies
+        for peer in peers:
+            peer.kill()
+        assert b"no other member has this change" in machine.run_alone("store", "The gate is locked").err

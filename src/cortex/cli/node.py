@@ -53,7 +53,7 @@ GC_ROUNDS_PER_FULL = 400
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 # How often a server looks for facts that another process has stored.
-NEW_FACTS_POLL_SECONDS = 0.25
+NEW_FACTS_POLL_SECONDS = 0.15
 
 NO_KEY_NOTE = "No API key exists yet. To create one, run: cortex key create --name me --scopes admin"
 
@@ -182,13 +182,17 @@ async def open_site(
 async def _watch_new_facts(app: App) -> None:
     """Embed the facts that commands store, until cancelled. The server's next search would otherwise miss them."""
     database = app.context.database
-    seen = database.version()
+    index = app.context.semantic_index
+    handled = database.version()
     while True:
+        before = database.version()
         await asyncio.sleep(NEW_FACTS_POLL_SECONDS)
         version = database.version()
-        if version != seen and database.try_read_now(backlog.has_pending):
-            seen = version
-            app.context.semantic_index.on_pending_work()
+        if version == handled or version != before:  # an import that is still writing embeds its own facts
+            continue
+        if database.try_read_now(backlog.has_pending) and not index.is_embedding():
+            handled = version
+            index.on_pending_work()
 
 
 def listen_for_mcp(

@@ -3,7 +3,7 @@
 import asyncio
 import shlex
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
@@ -326,9 +326,7 @@ def _run_on_database(
     needs_copy = operation.terminal.waits_for_copy and _is_running_member(settings)
     if needs_copy:
         require_own_process()  # the resident process calls no other machine
-    with _open_context(use, settings, project) as opened:
-        if needs_copy:
-            _wait_for_copies(opened)
+    with _open_context(use, settings, project) as opened, _wait_for_copies(opened) if needs_copy else nullcontext():
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
         may_prompt = terminal.is_interactive()
@@ -348,12 +346,17 @@ def _is_running_member(settings: Settings) -> bool:
     return settings.roster_path.exists() and node_file.find_node(settings.db) is not None
 
 
-def _wait_for_copies(context: Context) -> None:
+@contextmanager
+def _wait_for_copies(context: Context) -> Iterator[None]:
     """Make each write wait until a second member has it, as the member's server does."""
     from cortex.sync.membership.side_sync import open_side_loop  # a single node never imports these
     from cortex.sync.rounds.loop import MemberLoop
 
-    context.sync.attach(open_side_loop(context, MemberLoop))
+    loop = open_side_loop(context, MemberLoop)
+    context.sync.attach(loop)
+    yield
+    if loop.lacks_copy:
+        terminal.note(["warning: no other member has this change yet, so it is on one disk until the next sync"])
 
 
 def _run_on_postgres(settings: Settings, operation: Operation, request: Request[Any]) -> Struct:

@@ -38,8 +38,9 @@ _REVIEW = (
 
 CHECK_DESCRIPTION = "Check this project's facts and rule files against its repository, and vote with the evidence."
 
+# The text of the `check` prompt. It names the commands to run, and contains no fact.
 # Some clients record this text as the user's prompt. Its element keeps it from being learned as the user's words.
-_TEXT = """\
+_CHECK_TEXT = """\
 <command-contents>
 The user wants you to check Cortex's facts about this project against its repository.
 If the user did not ask for this, stop here.
@@ -138,7 +139,7 @@ async def _write_learn(session: ClientSession, calling: Calling, _arguments: dic
 async def _write_check(session: ClientSession, calling: Calling, _arguments: dict[str, str]) -> str:
     command = build_python_command("-m", "cortex", "check")
     settings = await _locate_memory(session, calling)
-    return _TEXT.format(
+    return _CHECK_TEXT.format(
         print_command=format_command([*command, "--print"], settings),
         apply_command=format_command([*command, "--apply", "-"], settings),
     )
@@ -207,6 +208,3 @@ _PROMPTS = {
         ),
     )
 }
-
-
-# The text of the `check` prompt. It names the commands to run, and contains no fact.

@@ -23,8 +23,8 @@ EXCEPTIONS = {
     "memory.index": "tokenizes texts for a score, or checks the index against them",
     "memory.search.scoped_bm25": "counts words for a score",
     "memory.search.dialogue_scores": "scores turns by their role and form",
-    "memory.search.speakers": "lists the names that a query is embedded without",
-    "memory.facts.counts": "estimates the share of facts that are not in English",
+    "memory.search.speakers.list_speakers": "lists the names that a query is embedded without",
+    "memory.facts.counts.estimate_foreign_share": "estimates the share of facts that are not in English",
     # These take passages from rows that the gate has chosen. The facts themselves are then read through the gate.
     "memory.search.search._read_passage": "finds the passage of a hit that matches the query",
     "memory.search.reranking": "gives a hit's text to the reranker",

@@ -60,6 +60,7 @@ RECOUNT_SECONDS = 1
 CACHE_HITS_PER_REQUEST = 10
 
 EMBED_LOCK_WAIT_SECONDS = 30
+EMBED_ROUND_WAIT_SECONDS = 2
 
 _FILE = "notices.txt"
 _BYTES_MAX = 4 << 10
@@ -135,6 +136,10 @@ class SemanticIndex:
         """Wake the indexing thread. A caller noticed pending work, which another process may have left."""
         if self._background and self._database.writable:
             self._wake_threads()
+
+    def is_embedding(self) -> bool:
+        """Check whether any process is embedding this database's facts."""
+        return self._embed_lock.is_taken()
 
     def link_across(self, shared: SemanticIndex) -> None:
         """Make the private database's index also link its facts to facts in the shared database."""
@@ -262,7 +267,10 @@ class SemanticIndex:
 
         Raises a CortexError if the embedder fails. Entities are extracted even without an embedder.
         """
-        with self._pause_worker():
+        if for_ms is None:
+            await self._embed_lock.wait_until_free()
+        # The lock keeps other processes from the same texts. The caller goes on even if it gets no turn.
+        with self._pause_worker(), self._embed_lock.take_turn():
             started = time.monotonic()
             await self._process_backlog(progress, math.inf if for_ms is None else started + for_ms / 1000)
             await self.linker.run(large=False, seconds=math.inf if for_ms is None else LINK_BEFORE_READ_SECONDS)
@@ -553,6 +561,16 @@ class EmbedLock:
             since = self._refused_since or now
             self._refused_since = None if is_free else since
             yield is_free or now - since >= EMBED_LOCK_WAIT_SECONDS
+
+    def is_taken(self) -> bool:
+        with try_optional_lock(self._path) as is_free:
+            return not is_free
+
+    async def wait_until_free(self) -> None:
+        """Let the holder finish its round. A background thread then rests, so the caller can take the lock."""
+        deadline = time.monotonic() + EMBED_ROUND_WAIT_SECONDS
+        while self.is_taken() and time.monotonic() < deadline:  # noqa: ASYNC110 - another process holds it
+            await asyncio.sleep(0.005)
 
 
 # Notices about missing components. Each is shown once rather than with every response.

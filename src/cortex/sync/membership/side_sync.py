@@ -8,7 +8,7 @@ from cortex.sync.rounds.loop import SyncLoop
 from cortex.sync.rounds.peer import Peer
 
 
-def open_side_loop(ctx: Context, loop_type: type[SyncLoop] = SyncLoop) -> SyncLoop:
+def open_side_loop[Loop: SyncLoop](ctx: Context, loop_type: type[Loop]) -> Loop:
     """Return a sync loop for on-demand use. It is never started: the server sends this process's writes."""
 
     @cache

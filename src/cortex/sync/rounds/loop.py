@@ -335,7 +335,8 @@ class MemberLoop(SyncLoop):
         super().__init__(ctx, node, peers)
         # The rounds that a write gave up on, by peer. Later writes do not wait for that peer until its round ends.
         self._overdue: dict[str, asyncio.Task[Outcome]] = {}
-        self._has_warned = False
+        # True if the last write got no copy.
+        self.lacks_copy = False
 
     async def run_operation(self, ctx: Context, operation: Operation, request: Request[Any]) -> Struct:
         result = await super().run_operation(ctx, operation, request)
@@ -347,9 +348,9 @@ class MemberLoop(SyncLoop):
     async def _copy_or_warn(self) -> None:
         """Wait for a copy. Of consecutive writes that get none, only the first is logged."""
         if await self._wait_for_copy():
-            self._has_warned = False
-        elif self._links and not self._has_warned:
-            self._has_warned = True
+            self.lacks_copy = False
+        elif self._links and not self.lacks_copy:
+            self.lacks_copy = True
             logger.warning(json.dumps({"event": "write_not_copied", "peers": sorted(self._links)}))
 
     async def _wait_for_copy(self) -> bool:

@@ -56,8 +56,6 @@ _LAST_RENAME_TO = (
     " AND ? IN (subject, project) ORDER BY ts DESC LIMIT 1"
 )
 
-_log = logging.getLogger(__name__)
-
 
 async def decode_message(body: bytes, *, compressed: bool = False) -> SyncMessage:
 
@@ -357,7 +355,7 @@ async def _attempt_changes(ctx: Context) -> None:
     try:
         await complete_changes(ctx)
     except CortexError as error:
-        _log.warning("%s", error.message)
+        logger.warning("%s", error.message)
 
 
 async def _remove_quotes(ctx: Context) -> None:
