@@ -53,7 +53,7 @@ GC_ROUNDS_PER_FULL = 400
 # How often a server checks whether its database has joined or left a cluster.
 MEMBERSHIP_POLL_SECONDS = 0.5
 # How often a server looks for facts that another process has stored.
-NEW_FACTS_POLL_SECONDS = 0.15
+NEW_FACTS_POLL_SECONDS = 0.05
 
 NO_KEY_NOTE = "No API key exists yet. To create one, run: cortex key create --name me --scopes admin"
 
