@@ -203,7 +203,7 @@ def test_ps_lists_windows_processes_without_their_launchers(monkeypatch: pytest.
     ]
     infos = [dict(zip(["pid", "ppid", "username", "cmdline"], row, strict=True)) for row in table]
     monkeypatch.setattr(psutil, "process_iter", lambda _: [SimpleNamespace(info=info) for info in infos])
-    monkeypatch.setattr("cortex.cli.commands.stop.sys", SimpleNamespace(platform="win32"))
+    monkeypatch.setattr("cortex.cli.commands.processes.sys", SimpleNamespace(platform="win32"))
 
     roles = {process["pid"]: process["role"] for process in read_json("ps")["processes"]}
 

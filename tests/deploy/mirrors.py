@@ -11,7 +11,7 @@ from unittest.mock import patch
 
 from tests.cli import argv
 
-from cortex.backup.mirror.protocol import EDGE_TABLES, NODE_TABLES
+from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
 
 DOCS = (Path(__file__).parents[2] / "docs" / "guides" / "surrealdb.md").read_text()
 SIMILAR_FACTS, SIMILAR_CODE, IMPACT = re.findall(r"```surql\n(.*?)```", DOCS, re.DOTALL)

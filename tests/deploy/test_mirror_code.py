@@ -16,7 +16,7 @@ from cortex.code.worker.embedding import TreeEmbedder
 from cortex.code.workspaces.jobs import CreateWorkspace, DeleteWorkspace
 from cortex.db.database import Database
 from cortex.memory.background.embedder_handle import EmbedderHandle
-from cortex.memory.embed.embedder import BatchEmbedder
+from cortex.memory.embed.batches import BatchEmbedder
 from cortex.memory.embed.stub import WordEmbedder
 from repositories import Repository
 from sampling import mark_cases

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from cortex.bench import process_tree
+from cortex.bench import clock
 from cortex.bench.node import http_load
 from cortex.bench.node.http_load import LoadReply, Talk
 from nodes import Node, run_server
@@ -143,9 +143,9 @@ def test_memory_does_not_grow_with_the_number_of_requests(node: Node, count: int
         return http_load.drive(port(node), [talk(islice(searches(node, 50), each)) for _ in range(CLIENTS)], 7_200)
 
     run_searches(count // 4)
-    before = process_tree.read_resident_mib(node.process)
+    before = clock.read_resident_mib(node.process)
     done = run_searches(count)
-    after = process_tree.read_resident_mib(node.process)
+    after = clock.read_resident_mib(node.process)
 
     assert len(done.times) == count
     assert done.failed == 0

@@ -20,12 +20,12 @@ from msgspec import structs
 from cortex.app import App
 from cortex.base.system.git_runner import build_git_command
 from cortex.base.system.python_command import build_python_command
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture, process_tree
+from cortex.bench.clock import Lap
 from cortex.bench.code import fixture as code_fixture
 from cortex.bench.code.fixture import CORTEX, SampledFunction
 from cortex.bench.figures import Figure, Task
 from cortex.bench.mcp_client import run_server, send_request
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 from cortex.hooks import error_log
 from cortex.memory.embed import choose
@@ -339,10 +339,10 @@ def _run_checked(user: BenchUser, row: _Row, number: int, resident: int | None) 
 
 def _time_command(user: BenchUser, words: Sequence[str], data: bytes) -> tuple[float, float]:
     """Return a command's CPU time and wall time in ms, including the children that it waits for."""
-    before_ms = process_tree.read_children_cpu_ms() or 0.0
+    before_ms = clock.read_children_cpu_ms() or 0.0
     with Lap() as lap:
         user.run(words, data)
-    return (process_tree.read_children_cpu_ms() or 0.0) - before_ms, lap.wall_ms
+    return (clock.read_children_cpu_ms() or 0.0) - before_ms, lap.wall_ms
 
 
 async def _measure_mcp_server_mb(user: BenchUser) -> float:
@@ -362,6 +362,6 @@ def _has_loaded_model(pid: int) -> bool:
 
 
 def _read_memory_mb(pid: int) -> float:
-    if (mib := process_tree.read_resident_mib(pid)) is None:
+    if (mib := clock.read_resident_mib(pid)) is None:
         raise Unavailable("the process has exited")
     return mib * _MB_PER_MIB

@@ -10,7 +10,7 @@ from cortex.errors import CortexError, Unavailable
 from cortex.hooks import events, hanging_servers
 from cortex.hooks.recall_from_file import HookFiles
 from cortex.memory.embed import choose
-from cortex.memory.embed.embedder import BatchEmbedder
+from cortex.memory.embed.batches import BatchEmbedder
 from cortex.memory.embed.http import EndpointEmbedder
 from cortex.memory.index import small_search
 from cortex.memory.prompts import meaning_match, terms

@@ -18,7 +18,7 @@ from cortex.backup.mirror.embedded import ENGINE_FOLDER
 from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
 from cortex.backup.mirror.lock import hold_mirror, try_following
 from cortex.backup.mirror.pool import SurrealPool
-from cortex.backup.mirror.protocol import EDGE_TABLES, NODE_TABLES
+from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES
 from cortex.backup.mirror.session import (
     LAST_ERROR,
     SYNCED_AT,

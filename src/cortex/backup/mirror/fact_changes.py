@@ -12,7 +12,7 @@ from typing import Any
 from msgspec import Struct
 
 from cortex.backup.mirror.manifest import MirrorManifest
-from cortex.backup.mirror.protocol import MirrorRecord, RecordKey, decode_key, make_edge
+from cortex.backup.mirror.records import MirrorRecord, RecordKey, decode_key, make_edge
 from cortex.base import times
 from cortex.db.connect import Tx, query_value
 from cortex.memory.changes.derived_data import EXTRACT

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import msgspec
 
-from cortex.backup.mirror.protocol import MirrorRecord, RecordKey, decode_key
+from cortex.backup.mirror.records import MirrorRecord, RecordKey, decode_key
 from cortex.db.connect import connect, create_file, enable_wal, query_value
 from cortex.errors import Corrupt, Invalid
 

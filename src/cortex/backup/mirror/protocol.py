@@ -1,50 +1,18 @@
-"""The mirror's records, parameter binding and result parsing, shared by the embedded engine and the server client."""
+"""Parameter binding and result parsing, shared by the embedded engine and the server client."""
 
-import hashlib
 from array import array
 from collections.abc import Mapping
 from typing import Any, Protocol
 
 import msgspec
-from msgspec import Struct
 from surrealdb import RecordID
 
+from cortex.backup.mirror.records import RecordKey
 from cortex.errors import Invalid, Unavailable
 
 # SurrealDB rejects values nested much deeper than this, so one such `meta` would block the mirror permanently.
 NESTING_MAX = 20
 _INTEGERS = range(-(2**63), 2**63)
-
-NODE_TABLES = ("fact", "entity", "vnode", "vnode_version", "code_unit")
-EDGE_TABLES = ("mentions", "relates_to", "depends_on")
-
-
-class RecordKey(Struct, frozen=True, array_like=True):
-    """The id of a record in SurrealDB."""
-
-    table: str
-    id: str | tuple[str | int, ...]
-
-    def encode(self) -> str:
-        return msgspec.json.encode(self).decode()
-
-
-decode_key = msgspec.json.Decoder(RecordKey).decode
-
-
-class MirrorRecord(Struct, frozen=True):
-    """A record and its owner: the fact, entity, file or symbol that it derives from. `bytes` fields are vectors."""
-
-    key: RecordKey
-    owner: str
-    fields: dict[str, Any]
-
-
-def make_edge(
-    table: str, owner: str, source: RecordKey, target: RecordKey, fields: dict[str, Any], label: str = ""
-) -> MirrorRecord:
-    name = hashlib.blake2b(msgspec.json.encode((owner, source, target, label)), digest_size=12).hexdigest()
-    return MirrorRecord(RecordKey(table, name), owner, {"in": source, "out": target, **fields})
 
 
 class SurrealConnection(Protocol):

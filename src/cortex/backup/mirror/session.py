@@ -16,7 +16,8 @@ from cortex.backup.mirror.fact_changes import ENTITIES, FACTS, MemoryPosition
 from cortex.backup.mirror.lock import hold_mirror
 from cortex.backup.mirror.manifest import MANIFEST_NAME, MirrorManifest
 from cortex.backup.mirror.pool import SurrealPool
-from cortex.backup.mirror.protocol import MirrorRecord, SurrealConnection
+from cortex.backup.mirror.protocol import SurrealConnection
+from cortex.backup.mirror.records import MirrorRecord
 from cortex.backup.mirror.writer import OWN_MARK, MirrorWriter
 from cortex.base import times
 from cortex.db.backup import read_memory_id

@@ -9,7 +9,8 @@ import msgspec
 from msgspec import Struct
 
 from cortex.backup.mirror.manifest import MirrorManifest
-from cortex.backup.mirror.protocol import EDGE_TABLES, NODE_TABLES, MirrorRecord, SurrealConnection, decode_key
+from cortex.backup.mirror.protocol import SurrealConnection
+from cortex.backup.mirror.records import EDGE_TABLES, NODE_TABLES, MirrorRecord, decode_key
 from cortex.errors import Conflict
 
 BATCH_RECORDS = 250

@@ -15,8 +15,9 @@ from cortex.bench import figures, fixture
 from cortex.bench.applications import evidence, products
 from cortex.bench.applications.products import FOR_USER, MEM0, POSTGRES, BenchTurn, ChatProduct
 from cortex.bench.applications.suite import ApplicationsPlan, read_plan
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap, ServerLap
+from cortex.bench.process_tree import ServerLap
 from cortex.bench.retrieval import probes, scores
 from cortex.bench.retrieval.collection import Collection, Question
 from cortex.client import api

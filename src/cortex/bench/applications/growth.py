@@ -17,8 +17,8 @@ from cortex.bench import corpus, figures
 from cortex.bench.applications import products
 from cortex.bench.applications.products import CORTEX_STORE, SQLITE_STORE, BenchTurn, StoreProduct, ViewProduct
 from cortex.bench.applications.suite import GROWTH_TARGET, ITEMS_PER_USER, read_plan
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 from cortex.memory.embed.embedder import Vectors
 from cortex.memory.embed.model_files import DIMENSION

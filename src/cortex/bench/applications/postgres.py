@@ -14,8 +14,9 @@ from cortex.bench.applications import conversations, products, scale, scratch_se
 from cortex.bench.applications.growth import CachedWordEmbedder
 from cortex.bench.applications.products import ScratchDatabase
 from cortex.bench.applications.suite import BENCH_APPLICATIONS_SECONDS, MESSAGES_PER_USER, read_plan
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
-from cortex.bench.process_tree import Lap, ServerLap
+from cortex.bench.process_tree import ServerLap
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable
 from cortex.memory.embed.embedder import Embedder, Vectors, embed_texts

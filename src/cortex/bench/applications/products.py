@@ -13,8 +13,9 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 
+from cortex.bench.clock import Lap
 from cortex.bench.memory.peers import find_version
-from cortex.bench.process_tree import Lap, ServerLap
+from cortex.bench.process_tree import ServerLap
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.errors import Unavailable

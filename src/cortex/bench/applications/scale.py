@@ -10,12 +10,12 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from cortex.bench import corpus, figures, process_tree
+from cortex.bench import clock, corpus, figures
 from cortex.bench.applications import products
 from cortex.bench.applications.growth import CachedWordEmbedder
 from cortex.bench.applications.suite import GROWTH_TARGET, MESSAGES_PER_USER, name_peak_memory, read_plan
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
-from cortex.bench.process_tree import Lap
 from cortex.client import api
 from cortex.client.api import SyncCortex
 from cortex.client.user_memory import SyncUserMemory
@@ -64,7 +64,7 @@ def measure_memory(task: Task) -> list[Figure]:
     with open_memory(task, task.size) as memory:
         for operation, calls in _CALLS:
             _time_round(memory, task.size, operation, range(1 if task.quick else calls), quick=task.quick)
-    return [figures.build_memory_figure(name_peak_memory(task.size), [process_tree.read_peak_mib()])]
+    return [figures.build_memory_figure(name_peak_memory(task.size), [clock.read_peak_mib()])]
 
 
 def measure_calls(task: Task) -> list[Figure]:

@@ -8,7 +8,7 @@ import time
 from collections import defaultdict
 from collections.abc import Sequence
 
-from cortex.bench import figures, process_tree
+from cortex.bench import clock, figures
 from cortex.bench.cluster import workload
 from cortex.bench.cluster.local_cluster import start_cluster
 from cortex.bench.cluster.local_node import LocalNode
@@ -71,7 +71,7 @@ def _read_cpu_ms(nodes: Sequence[LocalNode]) -> dict[str, float]:
         "Cortex": [node.process.pid for node in nodes if node.process is not None],
         "etcd": [pid for node in nodes for pid in node.find_etcd_pids()],
     }
-    used = {name: sum(process_tree.read_cpu_ms(pid) or 0.0 for pid in pids) for name, pids in groups.items() if pids}
+    used = {name: sum(clock.read_cpu_ms(pid) or 0.0 for pid in pids) for name, pids in groups.items() if pids}
     return used | {"the clients": time.process_time() * 1e3}
 
 

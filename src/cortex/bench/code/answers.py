@@ -10,10 +10,10 @@ import msgspec
 
 from cortex import settings
 from cortex.base.system.daemon import launch
-from cortex.bench import figures, process_tree
+from cortex.bench import clock, figures
+from cortex.bench.clock import Lap
 from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone_in, run_git
 from cortex.bench.figures import Figure, Target, Task, at_most, build_memory_figure, make_figure
-from cortex.bench.process_tree import Lap
 from cortex.code.answers.results import CallReport
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import Unavailable
@@ -289,7 +289,7 @@ class WorkerGauge:
         connection, greeting = greeted
         connection.close()
         self._pids.add(greeting.pid)
-        peak_mib = process_tree.read_peak_mib(greeting.pid)
+        peak_mib = clock.read_peak_mib(greeting.pid)
         return build_memory_figure(f"worker's peak memory: after {after}", [peak_mib], self._limit)
 
     def count_restarts(self) -> Figure:

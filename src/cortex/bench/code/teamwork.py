@@ -5,10 +5,10 @@ import statistics
 from pathlib import Path
 
 from cortex.bench import corpus
+from cortex.bench.clock import Lap
 from cortex.bench.code.fixture import SampledFunction, ScratchClone, open_clone
 from cortex.bench.code.project import SEED
 from cortex.bench.figures import Figure, Task, at_most, below, make_figure
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 
 _AGENTS = 3

@@ -11,9 +11,9 @@ import httpx2
 from cortex.app import App
 from cortex.base import limits, times
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import growth
-from cortex.bench.process_tree import Lap
 from cortex.client.opening import open_routed_app
 from cortex.errors import Unavailable
 from cortex.memory.ops.facts.pin import PinFact

@@ -9,8 +9,8 @@ from typing import Any
 
 from cortex.app import App
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.db.connect import Tx
 from cortex.memory.graph import tables
 from cortex.memory.ops.facts.graph import FindPath, ListEntities, ShowGraph

@@ -14,11 +14,11 @@ from typing import Any, Protocol
 
 from cortex.base import limits
 from cortex.bench import corpus, figures
+from cortex.bench.clock import Lap
 from cortex.bench.corpus import Text
 from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import search as own_searches
 from cortex.bench.memory import store as own_stores
-from cortex.bench.process_tree import Lap
 
 PEERS = ("chromadb", "lancedb")
 VECTOR_PEERS = (*PEERS, "sqlite-vec", "usearch")

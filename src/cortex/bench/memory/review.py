@@ -8,9 +8,9 @@ from pathlib import Path
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import growth
-from cortex.bench.process_tree import Lap
 from cortex.code.ops.stop import StopCodeWorker
 from cortex.db.connect import Tx, query_integer
 from cortex.errors import Unavailable

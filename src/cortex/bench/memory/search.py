@@ -6,9 +6,9 @@ from dataclasses import replace
 from itertools import islice
 
 from cortex.app import App
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
-from cortex.bench.process_tree import Lap
 from cortex.memory.gate.project_access import ProjectAccess
 from cortex.memory.ops.search.recall import Recall
 from cortex.memory.ops.search.search import SearchFacts
@@ -84,7 +84,7 @@ def measure_latencies(
 
 def measure_memory(size: int) -> Figure:
     return figures.build_memory_figure(
-        f"memory of the process that searched {size:,} facts", [process_tree.read_resident_mib()]
+        f"memory of the process that searched {size:,} facts", [clock.read_resident_mib()]
     )
 
 

@@ -9,10 +9,10 @@ from typing import Any
 
 from cortex.app import App
 from cortex.base.system.python_command import build_python_command
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
 from cortex.bench.mcp_client import run_server, send_request
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 from cortex.hooks import error_log
 from cortex.memory.ops.facts.write import StoreFact
@@ -120,12 +120,12 @@ class _CommandRuns:
         self.output = b""
 
     def run(self, words: list[str], data: bytes = b"", env: dict[str, str] | None = None) -> None:
-        before_ms = process_tree.read_children_cpu_ms()
+        before_ms = clock.read_children_cpu_ms()
         with Lap() as lap:
             done = subprocess.run(words, input=data, env=os.environ | (env or {}), check=True, capture_output=True)  # noqa: S603
         self.output += done.stdout
         self.walls_ms.append(lap.wall_ms)
-        if before_ms is not None and (after_ms := process_tree.read_children_cpu_ms()) is not None:
+        if before_ms is not None and (after_ms := clock.read_children_cpu_ms()) is not None:
             self._cpus_ms.append(after_ms - before_ms)
 
     def summarize(self, name: str) -> list[Figure]:
@@ -170,4 +170,4 @@ async def _run_mcp_session(task: Task, *, embedding: bool) -> tuple[float, float
         listed_ms = (time.perf_counter() - started) * 1e3
         for tool, arguments in _CALLS:
             await send_request(server, "tools/call", {"name": tool, "arguments": arguments})
-        return first_ms, listed_ms, process_tree.read_resident_mib(server.pid)
+        return first_ms, listed_ms, clock.read_resident_mib(server.pid)

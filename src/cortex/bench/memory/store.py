@@ -13,8 +13,8 @@ import apsw
 
 from cortex.app import App
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 from cortex.memory.changes.facts import SETTLED_TOGETHER
 from cortex.memory.ops.facts.write import StoreFact, StoreFacts

@@ -5,7 +5,7 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.figures import Figure, Task
 from cortex.documents.imports.import_files import ImportFiles
 
@@ -40,16 +40,16 @@ def probe(task: Task) -> list[Figure]:
             used.append(time.process_time())
 
     with fixture.open_throwaway(task.path / "vault.db") as app:
-        with process_tree.Lap() as first:
+        with clock.Lap() as first:
             report = asyncio.run(app.call(request, context=replace(app.context, progress=record)))
-        with process_tree.Lap() as again:
+        with clock.Lap() as again:
             asyncio.run(app.call(request))
     assert report.stored == notes * (_SECTIONS + 1), (
         "expected one fact per section, plus one for each note's properties"
     )
     name = f"import of a vault of {notes:,} notes"
     tenth = notes // 10
-    peak = process_tree.read_peak_mib()
+    peak = clock.read_peak_mib()
     growth = (used[-1] - used[-1 - tenth]) / max(used[tenth] - used[0], 1e-6)
     return [
         figures.make_figure(

@@ -1,9 +1,9 @@
 """Benchmarks for full and incremental ledger verification."""
 
 from cortex.app import App
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.trust.ops.ledger.ledger import VerifyLedger
 
 _MORE = 1_000
@@ -21,7 +21,7 @@ async def _measure_integrity(app: App, task: Task) -> list[Figure]:
     rounds = 1 if task.size >= _MILLION else 2 if task.quick else 3
     name = f"integrity of {task.size:,} entries"
     full_ms = [await _time_verification(app, incremental=False) for _ in range(rounds)]
-    peak = process_tree.read_peak_mib()
+    peak = clock.read_peak_mib()
     incremental_ms = []
     for number in range(rounds):
         await fixture.store(app, corpus.generate_facts(_MORE, label=f"more {number}"))

@@ -11,7 +11,7 @@ from itertools import count, islice
 
 import msgspec
 
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
 from cortex.bench.figures import Figure, Task
 from cortex.bench.node import http_load, node_files, node_process, open_load, rest
 from cortex.bench.node.http_load import Framing, Load, LoadClient, LoadReply, Talk
@@ -66,7 +66,7 @@ def measure_stdio(task: Task) -> list[Figure]:
         asyncio.run(_run_over_pipes(process, _add_handshake(_generate_calls(queries)), 1))
         return node_process.measure_rounds(
             "kept search through MCP over stdio, 1 client",
-            lambda: process_tree.read_cpu_ms(process.pid),
+            lambda: clock.read_cpu_ms(process.pid),
             lambda seconds: asyncio.run(_run_over_pipes(process, _generate_calls(queries), seconds)),
             {"rate": figures.at_least(1_200)},
             quick=task.quick,

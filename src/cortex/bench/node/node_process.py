@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from cortex.base import limits
 from cortex.base.system.python_command import build_python_command
-from cortex.bench import figures, process_tree
+from cortex.bench import clock, figures, process_tree
 from cortex.bench.figures import Figure, Target
 from cortex.bench.node import http_load, node_files
 from cortex.bench.node.http_load import Load, LoadReply, Talk
@@ -51,11 +51,11 @@ class ServedNode:
         return self.encode_request("OPTIONS", "/v1/search")
 
     def read_resident_mib(self) -> float | None:
-        return process_tree.read_resident_mib(self.pid)
+        return clock.read_resident_mib(self.pid)
 
     def read_cpu_ms(self) -> float | None:
         """Return the CPU time of the server and its workers."""
-        own_ms = process_tree.read_cpu_ms(self.pid)
+        own_ms = clock.read_cpu_ms(self.pid)
         return None if own_ms is None else own_ms + process_tree.read_background_cpu_ms(self.pid)
 
 

@@ -6,9 +6,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
 from cortex.bench.node import node_process
-from cortex.bench.process_tree import Lap
 from cortex.documents.imports.import_files import ImportFiles
 from cortex.errors import Unavailable
 from cortex.sync.ops.subscriptions.operations import Subscribe

@@ -9,9 +9,9 @@ from pathlib import Path
 from cortex.app import App
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
 from cortex.bench.memory import search, startup
-from cortex.bench.process_tree import Lap
 from cortex.errors import Unavailable
 from cortex.memory.embed import choose
 from cortex.memory.ops.facts.write import StoreFacts

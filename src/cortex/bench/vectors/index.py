@@ -20,9 +20,9 @@ from numpy.typing import NDArray
 
 from cortex.app import App
 from cortex.base import times
-from cortex.bench import corpus, figures, fixture, process_tree
+from cortex.bench import clock, corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Target, Task
-from cortex.bench.process_tree import Lap
 from cortex.db.connect import Tx, query_value
 from cortex.errors import Unavailable
 from cortex.memory.embed import choose, model_files
@@ -282,9 +282,7 @@ def measure_search(
 
 
 def _measure_memory(size: int) -> Figure:
-    return figures.build_memory_figure(
-        f"vectors of {size:,} facts: memory of the process", [process_tree.read_resident_mib()]
-    )
+    return figures.build_memory_figure(f"vectors of {size:,} facts: memory of the process", [clock.read_resident_mib()])
 
 
 def _locate_database(task: Task) -> Path:

@@ -9,9 +9,9 @@ from typing import Any, Protocol
 
 from cortex.base import limits
 from cortex.bench import corpus, figures
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
 from cortex.bench.memory import peers
-from cortex.bench.process_tree import Lap
 from cortex.bench.vectors import index
 
 

@@ -10,8 +10,8 @@ from typing import Any
 from cortex.app import App
 from cortex.base import limits
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.db.connect import Tx, query_integer
 from cortex.trust.ops.votes.ballots import CastVote, CastVotes
 from cortex.trust.ops.votes.vote_checker import NewVote

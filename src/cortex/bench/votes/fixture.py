@@ -11,8 +11,8 @@ from nacl.signing import SigningKey
 from cortex.app import App
 from cortex.base import ids, limits, times
 from cortex.bench import figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.db.connect import Tx
 from cortex.ledger.node_key import NodeKey
 from cortex.trust.votes import apply, checkpoint_signing, events

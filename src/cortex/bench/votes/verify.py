@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from cortex.base.progress import ignore_progress
-from cortex.bench import figures, process_tree
+from cortex.bench import clock, figures
+from cortex.bench.clock import Lap
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.bench.votes import fixture
 from cortex.db import schema_check
 from cortex.db.connect import Tx, connect
@@ -57,7 +57,7 @@ def verification(task: Task) -> list[Figure]:
     rounds = _ROUNDS_QUICK if task.quick else _ROUNDS
     with closing(connect(path, busy_timeout_ms=_BUSY_MS)) as tx:
         first, remembered = _time_integrity_pass(tx, None)
-        peak = process_tree.read_peak_mib()
+        peak = clock.read_peak_mib()
         floor = _measure_hashing(tx, size, rounds) if size < _MILLION else []
         copy = path.with_name(f"{path.name}.copy")
         full = _time_full_passes(tx, copy, 1 if size >= _MILLION else rounds, first)

@@ -12,9 +12,9 @@ from cortex.app import App
 from cortex.base import limits, resident
 from cortex.base.system.python_command import build_python_command
 from cortex.bench import corpus, figures, fixture
+from cortex.bench.clock import Lap
 from cortex.bench.commands import LOCAL_IMPORT, START_SECONDS_MAX, BenchUser
 from cortex.bench.figures import Figure, Task
-from cortex.bench.process_tree import Lap
 from cortex.bench.votes.cast import list_fact_ids
 from cortex.bench.votes.fixture import AGENTS
 from cortex.errors import Unavailable

@@ -6,7 +6,7 @@ from typing import Literal, NamedTuple
 from msgspec import Struct
 
 from cortex.backup.mirror.manifest import MirrorManifest
-from cortex.backup.mirror.protocol import MirrorRecord, RecordKey, make_edge
+from cortex.backup.mirror.records import MirrorRecord, RecordKey, make_edge
 from cortex.backup.mirror.session import CODE_SOURCE
 from cortex.backup.mirror.writer import BATCH_RECORDS, MirrorWriter
 from cortex.base import times

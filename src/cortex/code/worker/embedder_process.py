@@ -13,8 +13,9 @@ from cortex.code.worker.client import CodeClient
 from cortex.code.worker.embedding import EmbeddingTicket, TreeEmbedder, is_worker_running
 from cortex.code.worker.files import WorkerFiles
 from cortex.errors import CortexError
+from cortex.memory.embed.batches import BatchEmbedder
 from cortex.memory.embed.choose import get_prefixes, open_embedder, share_resident_model
-from cortex.memory.embed.embedder import BatchEmbedder, embed_texts
+from cortex.memory.embed.embedder import embed_texts
 from cortex.settings import Settings
 
 _NICENESS = 10

@@ -17,7 +17,8 @@ from cortex.memory.embed import choose
 from cortex.settings import Settings
 
 if TYPE_CHECKING:
-    from cortex.memory.embed.embedder import BatchEmbedder, Embedder, Vectors
+    from cortex.memory.embed.batches import BatchEmbedder
+    from cortex.memory.embed.embedder import Embedder, Vectors
 
 QUERY_VECTORS_MAX = 512
 QUERY_REMEMBERED_CHARS_MAX = 2_000
