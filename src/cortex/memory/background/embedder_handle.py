@@ -105,7 +105,7 @@ class EmbedderHandle:
 
     @cached_property
     def _batches(self) -> BatchEmbedder[Vectors]:
-        from cortex.memory.embed.embedder import BatchEmbedder  # most commands embed no documents
+        from cortex.memory.embed.batches import BatchEmbedder  # most commands embed no documents
 
         return BatchEmbedder(self._call_embedder, self.prefixes.document)
 

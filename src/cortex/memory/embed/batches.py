@@ -3,8 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from cortex.base import limits
-from cortex.base.providers.causes import ProviderError
-from cortex.base.providers.retries import BatchSplitter
+from cortex.base.providers.retries import BatchSplitter, ProviderError
 from cortex.errors import CortexError
 
 TEST_TEXT = "is there an embedder?"
