@@ -39,7 +39,7 @@ def test_cosines_match_full_precision_and_odd_texts_are_embedded() -> None:
 def test_tokens_are_those_of_the_published_tokenizer() -> None:
     tests = Path(__file__).parents[2]
     chance = random.Random(1)
-    paths = [*tests.glob("retrieval/languages/*.json"), *tests.parent.glob("docs/**/*.md")]
+    paths = [*tests.glob("memory/languages/*.json"), *tests.parent.glob("docs/**/*.md")]
     texts = [line for path in paths for line in path.read_text("utf-8").splitlines()]
     texts += ["".join(chr(chance.randrange(top)) for _ in range(300)) for top in (0x250, 0x3000, 0xD800) * 300]
     published = Tokenizer.from_file(str(MULTILINGUAL_FOLDER / MULTILINGUAL.tokenizer.name)).compile()
