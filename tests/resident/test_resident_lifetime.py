@@ -260,7 +260,7 @@ def test_a_successor_is_never_mistaken_for_the_killed_process(machine: Machine) 
 
 def test_a_process_that_cannot_start_is_not_started_for_every_command(machine: Machine, tmp_path: Path) -> None:
     installed = shutil.copytree(Path(cortex.__file__).parent, tmp_path / "installed" / "cortex")
-    (installed / "retrieval" / "index" / "vector_index.py").write_text("raise ImportError")
+    (installed / "memory" / "index" / "vector_index.py").write_text("raise ImportError")
     log = resident.locate_files(machine.home).log
     machine.environ["PYTHONPATH"] = str(installed.parent)
 
