@@ -162,6 +162,7 @@ def test_a_long_dialogue_is_searched_by_name_and_subject(memory: Memory) -> None
     turns[40] = "Ana: I play the cello"
     turns[302] = "Ben: I play the cello"
     memory.call(StoreFacts(facts=[NewFact(content=turn, project=ANA, thread="long") for turn in turns]))
+    memory.run(memory.app.context.semantic_index.embed_pending())  # a search embeds only for a short time
 
     assert turns[40] == ask(memory, SearchFacts(query="Does Ana play the cello?")).hits[0].fact.content
     assert turns[302] == ask(memory, SearchFacts(query="Does Ben play the cello?")).hits[0].fact.content

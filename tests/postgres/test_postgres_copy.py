@@ -491,7 +491,7 @@ with cortex.open() as memory:
 def test_source_of_the_last_release_gives_no_window_vectors(source, copy, open_host, database_url):
     program = """
 import cortex
-from cortex.memory.embed.stub import WordEmbedder
+from cortex.retrieval.embed.stub import WordEmbedder
 with cortex.open(embedder=WordEmbedder()) as memory:
     memory.for_user("ana").add(["I like tea", "I live in Leeds", "Goodbye"])
     memory.embed()

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 _HOOK = """
 import sys
 from unittest import mock
-from cortex.hooks import background, command
+from cortex.integrations.hooks import background, command
 with mock.patch.object(background, "start_command"):
     command._handle_event(sys.argv[1:])
 command._save_waiting(patient=True)

@@ -176,9 +176,9 @@ class SearchingByBits(SearchMachine):
 
     bounds = {
         "base.limits.LIST_DEPTH": 2,
-        "retrieval.index.vector_index.CANDIDATES_MIN": 3,
-        "retrieval.index.vector_index.EXACT_MAX": 2,
-        "retrieval.index.vector_store.SEGMENT_VECTORS": 4,
+        "memory.index.vector_index.CANDIDATES_MIN": 3,
+        "memory.index.vector_index.EXACT_MAX": 2,
+        "memory.index.vector_store.SEGMENT_VECTORS": 4,
     }
 
 

@@ -93,7 +93,7 @@ def test_first_store_of_an_mcp_server_compares_semantically(memory_factory: Memo
 
 
 def test_distinct_facts_rarely_match_in_eight_languages(memory: Memory) -> None:
-    facts = json.loads((HERE.parent / "retrieval/languages/questions.json").read_bytes())["facts"]
+    facts = json.loads((HERE.parent / "languages/questions.json").read_bytes())["facts"]
 
     named = [fact["fact"] for fact in facts if memory.store(fact["fact"], compare=True).nearest]
 

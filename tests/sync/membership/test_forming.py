@@ -22,7 +22,7 @@ pytestmark = needs("etcd", sys.platform == "linux" and shutil.which("etcd"), "ma
 KILL_AT = """
 import os, pkgutil, runpy, sys
 owner, _, name = sys.argv[1].rpartition(".")
-owner = pkgutil.resolve_name(f"cortex.cluster.{owner}")
+owner = pkgutil.resolve_name(f"cortex.sync.{owner}")
 assert hasattr(owner, name)
 setattr(owner, name, lambda *arguments, **options: os.kill(os.getpid(), 9))
 del sys.argv[:sys.argv.index("cortex")]

@@ -185,8 +185,9 @@ def test_the_log_of_etcd_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_a_single_node_imports_nothing_of_the_cluster() -> None:
     script = (
         "import sys, cortex, cortex.cli.node\n"
+        "CLUSTER = ('cortex.sync.consensus', 'cortex.sync.etcd', 'cortex.sync.membership', 'cortex.sync.rounds')\n"
         "with cortex.open('n1.db') as memory: memory.store('one'); memory.cluster_status(); memory.doctor()\n"
-        "print([name for name in sys.modules if name.startswith(('cortex.cluster', 'cryptography'))])"
+        "print([name for name in sys.modules if name.startswith((*CLUSTER, 'cryptography'))])"
     )
 
     assert subprocess.check_output([sys.executable, "-c", script], text=True) == "[]\n"

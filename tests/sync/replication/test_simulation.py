@@ -26,7 +26,7 @@ def test_nodes_agree_after_any_faults(first: int, node_keys: Path) -> None:
     assert {"conflicts", "late", "restored", "undone"} <= counts.keys()
 
 
-R = "memory.replication."
+R = "sync.replication."
 # The function, a piece of its source, what replaces that, and the seed at which the search begins (to save time).
 PLANTED = {
     "a child before its parent": (R + "rule:order_revisions", "entry.parent in unplaced", "False", 7),
@@ -36,8 +36,8 @@ PLANTED = {
     "retractions are ignored": (R + "rule:derive_revisions", " + retractions[entry.rev]", "", 0),
     "the latest erasure counts": (R + "rule:derive_erased_at", "min(", "max(", 2),
     "a text comes back": (R + "intake:_SliceWriter._store_revision", "fact_row[1] is None", "True", 0),
-    "no tombstone if unknown": (R + "erasures:make_tombstone", "fact_row is not None and", "fact_row is None or", 0),
-    "gone without adoption": (R + "erasures:adopt_orphans", "if not rows", "if True", 2),
+    "no tombstone if unknown": (R + "intake:make_tombstone", "fact_row is not None and", "fact_row is None or", 0),
+    "gone without adoption": (R + "intake:adopt_orphans", "if not rows", "if True", 2),
     "the last entry's project": (R + "rule:Renames.derive_project", "at = min", "at = max", 2),
     "only one rename counts": (
         R + "rule:Renames.derive_project", "at = renames[following]", "return renames[following][6]", 3,
@@ -52,13 +52,13 @@ PLANTED = {
     "seen does not raise time": ("ledger.chain:LogAppender.begin", "self._state.seen", "None", 0),
     "seen is not the present": ("memory.gate.time_view:compute_effective_now", "isinstance(seen, str)", "False", 44),
     "a cursor has one size": ("memory.gate.pages:take_snapshot", "rows[:NAMED_LOGS_MAX]", "rows[:1]", 0),
-    "texts of one writer": ("memory.checks.fact_texts:_choose_rule", "_ManyWriters", "_OneWriter", 0),
+    "texts of one writer": ("trust.texts.fact_texts:_choose_rule", "_ManyWriters", "_OneWriter", 0),
     "windows by arrival": ("memory.search.dialogue_windows:_find_neighbours", "rev {order}", "id {order}", 2),
     "neighbours by arrival": ("memory.gate.gated:find_neighbours", "r.seq, r.rev", "r.seq, r.id", 2),
     "lists by arrival": ("memory.gate.pages:read_page", '"r.rev"', '"r.id"', 0),
     "own changes unsettled": (R + "settle:settle_own_entries", "settle_facts(", "slice(", 15),
     "own renames unsettled": (R + "settle:settle_own_entries", "if renamed and", "if False and", 161),
-    "no scrub": (R + "erasures:make_tombstone", "erased_at = ?4", "erased_at = ?4, scrubbed_at = ?4", 3),
+    "no scrub": (R + "intake:make_tombstone", "erased_at = ?4", "erased_at = ?4, scrubbed_at = ?4", 3),
     "a fast clock ends caching": ("memory.runtime.answer_cache:compute_expiry", "not change_order.is_merged(tx)", "True", 3),
     "stale kept answers": (R + "settle:settle_facts", "changed.add(project)", "pass", 0),
     "vectors stay behind": (R + "placement:_move_revisions", "rewrite_vectors(", "slice(", 10),

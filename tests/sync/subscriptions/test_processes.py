@@ -28,11 +28,11 @@ SECRET = "Zebra crossings hide the quokka ledger"
 # The resident process with frequent refreshes. As in `scripted`, a hanging refresh outlasts the test.
 RESIDENT = """
 from cortex.base import limits
-from cortex.cli.resident import server, subscriptions
+from cortex.cli.resident import server
 from cortex.cli.resident.installed_files import InstalledFiles
-from cortex.sync.ops.subscriptions import publisher, refresher
-subscriptions.CHECK_SECONDS = refresher.REFRESH_SECONDS = 0.1
-publisher.REQUEST_SECONDS = 3_600
+from cortex.sync.ops.subscriptions import refresh, refresher
+server.SUBSCRIPTION_CHECK_SECONDS = refresher.REFRESH_SECONDS = 0.1
+refresh.REQUEST_SECONDS = 3_600
 limits.HOOK_SECONDS = 60
 server.main(InstalledFiles())
 """

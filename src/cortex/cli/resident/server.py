@@ -61,7 +61,7 @@ logger = logging.getLogger("cortex.resident")
 UNUSED_SECONDS = 60
 
 # The time between two looks at the clients' settings, and between two refreshes.
-CHECK_SECONDS = 60
+SUBSCRIPTION_CHECK_SECONDS = 60
 
 
 def main(installed: InstalledFiles, idle_seconds: float = IDLE_SECONDS) -> NoReturn:
@@ -262,7 +262,7 @@ class ResidentRefresher:
 
     def note_client(self) -> None:
         """Remember the database of the client whose command has just finished."""
-        if time.monotonic() - self._loaded_at < CHECK_SECONDS:
+        if time.monotonic() - self._loaded_at < SUBSCRIPTION_CHECK_SECONDS:
             return
         self._loaded_at = time.monotonic()
         with suppress(CortexError):  # the command has reported it
@@ -271,7 +271,7 @@ class ResidentRefresher:
 
     def start_if_due(self) -> None:
         chosen = self._settings
-        if chosen is None or chosen.url is not None or time.monotonic() - self._started_at < CHECK_SECONDS:
+        if chosen is None or chosen.url is not None or time.monotonic() - self._started_at < SUBSCRIPTION_CHECK_SECONDS:
             return
         self._started_at = time.monotonic()
         if any(chosen.subscriptions_folder.glob("*.json")):
