@@ -19,7 +19,7 @@ IS_LOGGED = "SELECT relpersistence = 'p' FROM pg_class WHERE oid = 'cortex.image
 OLD_HOST = """
 import sys
 import cortex
-from cortex.memory.embed.stub import WordEmbedder
+from cortex.retrieval.embed.stub import WordEmbedder
 
 memory = cortex.open(sys.argv[1], embedder=WordEmbedder())
 print(flush=True)

@@ -74,6 +74,7 @@ class MemoryLifetime:
         self._settings: Settings | None = None
         # The app of the process that forked this one. It has no threads here, so it is never used or closed.
         self._parent: OpenMemory | None = None
+        self._parent_postgres: PostgresStore | None = None
         self.app: OpenMemory | None = None
         # The same object as `app`, if that is a PostgreSQL store.
         self.postgres: PostgresStore | None = None
@@ -87,6 +88,7 @@ class MemoryLifetime:
     def enter_process(self) -> None:
         """Start with no threads and no open app, as a new memory or a forked child does."""
         self._parent = self.app or self._parent
+        self._parent_postgres = self.postgres or self._parent_postgres
         self.app = None
         self.postgres = None
         self._changing = threading.RLock()
@@ -204,11 +206,10 @@ class MemoryLifetime:
 
     def _open_postgres(self, settings: Settings) -> PostgresStore:
         from cortex.postgres.opening import open_store  # few memories are on PostgreSQL
-        from cortex.postgres.store import PostgresStore
 
         embedder = self._embedder
-        if embedder is None and isinstance(self._parent, PostgresStore):
-            embedder = self._parent.embedder.local_model
+        if embedder is None and self._parent_postgres is not None:
+            embedder = self._parent_postgres.embedder.local_model
         self.postgres = open_store(settings, embedder)
         return self.postgres
 
