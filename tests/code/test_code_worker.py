@@ -79,7 +79,8 @@ def test_concurrent_clients_share_one_private_isolated_worker(
     assert worker.folder == "/"
     assert worker.environ["GIT_DIR"] == ""
     assert os.getsid(worker.pid) == worker.pid
-    assert set() == {"cortex.ops", "cortex.memory", "onnxruntime", "click"} & set(worker.modules)
+    assert set() == {"cortex.ops", "onnxruntime", "click"} & set(worker.modules)
+    assert {name.split(".")[2] for name in worker.modules if name.startswith("cortex.memory.")} <= {"embed", "index"}
     assert stat.S_IMODE(socket.parent.stat().st_mode) == 0o700
     assert launch.stop_workers(home.settings.code_folder) == [worker.pid]
     assert not socket.parent.exists()

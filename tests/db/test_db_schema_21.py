@@ -16,8 +16,8 @@ from earlier_releases import use_release
 PROGRAM = """
 import sys
 import cortex
-from cortex.memory.embed.stub import WordEmbedder
-from cortex.memory.index import vector_store
+from cortex.retrieval.embed.stub import WordEmbedder
+from cortex.retrieval.index import vector_store
 
 vector_store.SEGMENT_VECTORS = 4
 with cortex.open(sys.argv[1], embedder=WordEmbedder(384)) as memory:
