@@ -190,8 +190,11 @@ async def _watch_new_facts(app: App) -> None:
         version = database.version()
         if version == handled or version != before:  # an import that is still writing embeds its own facts
             continue
-        if database.try_read_now(backlog.has_pending) and not index.is_embedding():
-            handled = version
+        has_pending = database.try_read_now(backlog.has_pending)
+        if has_pending is None or (has_pending and index.is_embedding()):  # look again next time
+            continue
+        handled = version
+        if has_pending:
             index.on_pending_work()
 
 

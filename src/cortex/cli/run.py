@@ -329,17 +329,17 @@ def _run_on_database(
     with _open_context(use, settings, project) as opened, _wait_for_copies(opened) if needs_copy else nullcontext():
         caller = replace(opened.caller, at_terminal=terminal.is_interactive())
         context = act_as_agent(replace(opened, emit=stream.emit, caller=caller), find_shell_agent())
-        may_prompt = terminal.is_interactive()
-        while True:
-            try:
-                with show_progress(log=operation.terminal.step == "import") as progress:
-                    work = invoke(replace(context, progress=progress), operation, request)
-                    return asyncio.run(await_interruptibly(work))
-            except Locked as error:
-                if not may_prompt:
-                    raise
-                context = _prompt_for_passphrase(context, error)
-                may_prompt = False
+        try:
+            return _run(context, operation, request)
+        except Locked as error:
+            if not terminal.is_interactive():
+                raise
+            return _run(_prompt_for_passphrase(context, error), operation, request)
+
+
+def _run(context: Context, operation: Operation, request: Request[Any]) -> Struct:
+    with show_progress(log=operation.terminal.step == "import") as progress:
+        return asyncio.run(await_interruptibly(invoke(replace(context, progress=progress), operation, request)))
 
 
 def _is_running_member(settings: Settings) -> bool:

@@ -81,7 +81,7 @@ def keep_past_sessions(
     if not past.files:
         return history
     settings = structs.replace(settings, project=locate_project(settings, folder).name)
-    if not settings.place.exists():
+    if settings.url is None:
         open_routed_app(settings, face="cli", cwd=folder).close()  # `forget` needs the shared database too
     for client in sorted({file.client for file in past.files}):
         own = structs.replace(settings, agent=settings.agent or clients.get_agent_name(client))

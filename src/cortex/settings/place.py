@@ -1,7 +1,7 @@
 """The place of a memory: its local files, its server and its private database.
 
 `resolve_place` decides this once, and `Settings.place` holds the result. An interface chooses its back end by `kind`.
-All other code uses the other fields, which have a meaning in every kind of place.
+The other fields have a meaning in every kind of place, so code that uses them needs no test of the kind.
 """
 
 import zlib

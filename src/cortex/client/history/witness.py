@@ -46,7 +46,7 @@ class CopyKeeper:
         self._has_heads = False
 
     def check_request(self, operation: Operation, projects: set[str]) -> None:
-        """Raise Forbidden if a request about these projects must not be sent."""
+        """Allow any request, because `connect` uploads a project before it is bound. A `Witness` checks them."""
 
     def note_heads(self, header: str | None) -> None:
         self._has_heads = header is not None
