@@ -90,7 +90,7 @@ class Caller:
         if self.grant.key is not None:
             return self.grant.agent is None
         # Hooks call the local server as the owner.
-        return self.face != "rest"
+        return self.face != "rest" or self.alone
 
     def describe_writer(self, *, is_publishing: bool = False) -> ProjectWriter:
         from cortex.trust.admission.writers import ProjectWriter  # most databases have only open projects
